@@ -8,6 +8,7 @@
 
 #include "catalog/schedule.h"
 #include "commands.h"
+#include "ops/store_state.h"
 #include "text/escape.h"
 
 namespace keeper {
@@ -36,8 +37,9 @@ std::vector<std::string> StatusRow(const ops::StatusResult& status) {
   const agent::Verdict& verdict = status.verdict;
   std::string stores;
   for (const std::string& name : status.store_names) {
-    const bool down = std::count(summary.unreadable.begin(), summary.unreadable.end(), name) > 0;
-    stores += fmt::format("{}{} {}", stores.empty() ? "" : "  ", name, down ? "DOWN" : "ok");
+    const std::string_view state = ops::StoreState(summary, name);
+    stores +=
+        fmt::format("{}{} {}", stores.empty() ? "" : "  ", name, state == "down" ? "DOWN" : state);
   }
   const std::optional<catalog::Object>& proven = summary.newest_proven;
   return {status.cluster,

@@ -58,7 +58,9 @@ int RunUi(const Invocation& invocation) {
       dashboard::Server::Start({.env = session.env,
                                 .config = session.config,
                                 .trust_any_signer = flags.Bool(kTrustAnySigner.name),
-                                .flags = SourceFlags(invocation)},
+                                .flags = SourceFlags(invocation),
+                                .kit = KitPath(invocation),
+                                .configured = !HasNoConfigFile(invocation)},
                                settings, *token);
   if (!server.ok()) return Fail(ops::WithExit(kUsage, server.status()));
   const std::string url = (*server)->url();

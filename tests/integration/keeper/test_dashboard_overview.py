@@ -3,21 +3,17 @@ import json
 import urllib.parse
 import urllib.request
 
-from engram_testing import b64, free_port, wait_for
-
-TOKEN = "0123456789abcdef" * 2
+from browser import TOKEN, add_dashboard
+from engram_testing import b64, wait_for
 
 
 def dashboard(keeper):
     """Starts the daemon with a dashboard, and returns a function that gets a resource."""
-    port, token_file = free_port(), keeper.folder / "token"
-    token_file.touch(0o600)
-    token_file.write_text(TOKEN)
-    keeper.configure(more=f"{keeper.more}\ndashboard: {{listen: '127.0.0.1:{port}', token_file: {token_file}}}")
+    address = add_dashboard(keeper)
     keeper.start()
 
     def get(resource, **parameters):
-        url = f"http://127.0.0.1:{port}/api/v1/clusters/prod/{resource}?{urllib.parse.urlencode(parameters)}"
+        url = f"{address}api/v1/clusters/prod/{resource}?{urllib.parse.urlencode(parameters)}"
         with urllib.request.build_opener(urllib.request.ProxyHandler({})).open(
                 urllib.request.Request(url, headers={"Authorization": f"Bearer {TOKEN}"}), timeout=60) as response:
             return json.load(response)["result"]

@@ -1,14 +1,11 @@
 """Chromium walks every page of the dashboard for three clusters: one healthy, one with a gap, one at risk.
 
 With ENGRAM_SCREENSHOTS=FOLDER it also saves each page in light, dark and phone width."""
-import contextlib
 import json
-import os
 import re
-import shutil
-import signal
 
 import pytest
+from browser import LOOKS, chromium, follow, settled, tab, watched_page
 from engram_testing import scratch
 from generated_history import Fleet, kube_object
 from rig import UNPROVEN, wait_for
@@ -16,8 +13,6 @@ from rig import UNPROVEN, wait_for
 pytestmark = [pytest.mark.slow, pytest.mark.browser]
 
 HOSTILE = "<img src=x onerror=alert(1)>\x1b\u202e'\"&"
-LOOKS = {"light": {"viewport": {"width": 1200, "height": 900}}, "dark": {"viewport": {"width": 1200, "height": 900}, "color_scheme": "dark"},
-         "phone": {"viewport": {"width": 375, "height": 740}, "has_touch": True}}
 
 RECOVERY = {
     "cluster": "healthy", "action": "restore", "token": "0123abcd", "by": "root@node2", "began": "2026-08-10T02:14:06Z", "passed": True,
@@ -45,51 +40,6 @@ def make_fleet(fleet):
     fleet.start()
     wait_for("the daemon to record the recovery", lambda: not report.exists())
     wait_for("protection", lambda: [one["protected"] for one in fleet.json("status")] == [True, True, False], seconds=120)
-
-
-@contextlib.contextmanager
-def watched_page(browser, url, look):
-    """A page in a new profile. Any console message, error, dialog or request to another host fails the test."""
-    problems = []
-    with browser.new_context(**LOOKS[look]) as context:
-        context.set_default_timeout(60_000)
-        page = context.new_page()
-
-        def refuse(route):
-            problems.append(f"request to {route.request.url}")
-            route.abort()
-
-        context.route(lambda requested: not requested.startswith(url), refuse)
-        page.on("console", lambda message: problems.append(f"{message.type}: {message.text}"))
-        page.on("pageerror", lambda error: problems.append(f"uncaught: {error}"))
-        page.on("dialog", lambda dialog: (problems.append("a dialog opened"), dialog.dismiss()))
-        try:
-            yield page, problems
-        finally:
-            print(*problems, sep="\n")
-    assert problems == []
-
-
-def settled(page, name):
-    """The text of the page once it has loaded."""
-    page.locator("main h1").wait_for()
-    wait_for("the page to load", lambda: page.locator("[aria-busy]").count() == 0, seconds=120)
-    if folder := os.environ.get("ENGRAM_SCREENSHOTS"):
-        page.screenshot(path=f"{folder}/{name}.png", full_page=True)
-    assert page.locator("[role=alert]").all_inner_texts() == []
-    assert page.evaluate("() => document.documentElement.scrollWidth <= innerWidth"), f"{name} is wider than the window"
-    return page.locator("main").inner_text()
-
-
-def follow(page, link, name):
-    shown = page.locator("main > div").element_handle()
-    link.click()
-    shown.wait_for_element_state("hidden")
-    return settled(page, name)
-
-
-def tab(page, title):
-    return page.locator("nav").get_by_role("link", name=title)
 
 
 def walk(page, fleet, look, clusters):
@@ -161,9 +111,8 @@ def use_the_keyboard(page, fleet, problems):
     problems.clear()
     page.get_by_label("Token").press_sequentially(fleet.token)
     page.keyboard.press("Enter")
-    page.locator("nav a").first.wait_for()
-    page.goto(f"{fleet.url}#/healthy/")
     page.locator(".readout").wait_for()
+    assert page.url == f"{fleet.url}#/healthy/"
     settled(page, "keyboard")
 
     before = page.locator(".readout").inner_text()
@@ -178,29 +127,11 @@ def use_the_keyboard(page, fleet, problems):
     page.get_by_text("engram-keeper plan healthy").wait_for()
 
 
-def freeze_the_keeper(page, fleet):
-    page.clock.install()
-    page.goto(f"{fleet.url}?token={fleet.token}")
-    assert "✓ Protected" in settled(page, "before-the-freeze")
-    fleet.daemon.send_signal(signal.SIGSTOP)
-    try:
-        wait_for("the verdict to be withdrawn", lambda: page.clock.run_for(10_000) or "Protected" not in page.locator("main").inner_text())
-    finally:
-        fleet.daemon.send_signal(signal.SIGCONT)
-
-
 def test_every_page_of_three_clusters():
-    playwright = pytest.importorskip("playwright.sync_api")
-    if not (chromium := shutil.which("chromium")):
-        pytest.skip("no chromium")
-    flags = ["--disable-background-networking", "--disable-component-update", "--disable-sync", "--no-first-run", "--disable-gpu"]
-    with scratch() as folder, Fleet(folder, ["healthy", "with-gap", "at-risk"]) as fleet, playwright.sync_playwright() as driver:
+    with chromium() as browser, scratch() as folder, Fleet(folder, ["healthy", "with-gap", "at-risk"]) as fleet:
         make_fleet(fleet)
-        with driver.chromium.launch(executable_path=chromium, args=flags) as browser:
-            for look in LOOKS:
-                with watched_page(browser, fleet.url, look) as (page, _):
-                    walk(page, fleet, look, fleet.members if look == "light" else ["healthy"])
-            with watched_page(browser, fleet.url, "light") as (page, problems):
-                use_the_keyboard(page, fleet, problems)
-            with watched_page(browser, fleet.url, "light") as (page, _):
-                freeze_the_keeper(page, fleet)
+        for look in LOOKS:
+            with watched_page(browser, fleet.url, look) as (page, _):
+                walk(page, fleet, look, fleet.members if look == "light" else ["healthy"])
+        with watched_page(browser, fleet.url, "light") as (page, problems):
+            use_the_keyboard(page, fleet, problems)

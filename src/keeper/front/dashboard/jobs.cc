@@ -46,7 +46,17 @@ nlohmann::json JobJson(const JobState& job, catalog::Time now) {
   return out;
 }
 
-JobState SnapshotState(const config::Cluster& cluster, const ops::StatusResult& status) {
+// What the stores tell of a job, without its schedule.
+nlohmann::json UnscheduledJobJson(JobState job, catalog::Time now) {
+  job.every = base::Duration(0);
+  job.overdue = false;
+  nlohmann::json out = JobJson(job, now);
+  if (!job.last.has_value() && job.failure.empty()) out["result"] = "unknown";
+  return out;
+}
+
+JobState SnapshotState(const config::Cluster& cluster, const ops::StatusResult& status,
+                       bool daemon_has_problem) {
   const agent::StoreSummary& stores = status.stores;
   JobState job{.name = "snapshot", .every = cluster.policy.full_every};
   if (!cluster.policy.archive()) job.overdue = status.verdict.restore_point_overdue;
@@ -55,6 +65,10 @@ JobState SnapshotState(const config::Cluster& cluster, const ops::StatusResult& 
   job.last = newest.last_seen.to;
   job.note = fmt::format("{} at revision {}, {}", text::SizeText(newest.plain_bytes),
                          newest.last_revision, newest.Proven() ? "proven" : "not proven yet");
+  if (daemon_has_problem && status.now >= newest.last_seen.from + job.every) {
+    job.overdue = true;
+    job.note = "the next one is due, and the daemon has a problem";
+  }
   if (catalog::TakenWithoutQuorum(newest)) job.failure = "it was taken without a quorum";
   if (!stores.alarm.empty()) job.failure = stores.alarm;
   if (!newest.suspect.empty()) job.failure = "it is suspect: " + newest.suspect;
@@ -62,9 +76,10 @@ JobState SnapshotState(const config::Cluster& cluster, const ops::StatusResult& 
   return job;
 }
 
-JobState ArchiveState(const config::Cluster& cluster, const ops::StatusResult& status) {
+JobState ArchiveState(const config::Cluster& cluster, const ops::StatusResult& status,
+                      bool configured) {
   JobState job{.name = "archive", .every = cluster.policy.segment_every, .continuous = true};
-  if (!cluster.policy.archive() || !status.verdict.rpo.has_value()) return job;
+  if (!configured || !cluster.policy.archive() || !status.verdict.rpo.has_value()) return job;
   job.last = status.now - *status.verdict.rpo;
   job.overdue = status.verdict.restore_point_overdue;
   job.note = fmt::format("stored up to revision {}", status.stores.restorable_revision);
@@ -140,18 +155,19 @@ JobState RetentionState(const ops::StatusResult& status) {
 
 nlohmann::json JobsJson(const config::Cluster& cluster, const catalog::Inventory& inventory,
                         const ops::StatusResult& status, const agent::VerifyRecord& verified,
-                        const std::vector<std::string>& daemon_problems) {
+                        const std::vector<std::string>& daemon_problems, bool configured) {
   nlohmann::json jobs = nlohmann::json::array();
   // The stores show only what succeeded.
   if (!daemon_problems.empty()) {
     const std::string problems = fmt::format("{}", fmt::join(daemon_problems, "; "));
     jobs.push_back(JobJson({.name = "daemon", .failure = problems}, status.now));
   }
-  for (const JobState& job : {SnapshotState(cluster, status), ArchiveState(cluster, status),
-                              BundleState(cluster, inventory, status.stores),
-                              VerificationState(cluster, status, verified),
-                              DrillState(cluster, status.verdict), RetentionState(status)}) {
-    jobs.push_back(JobJson(job, status.now));
+  for (const JobState& job :
+       {SnapshotState(cluster, status, !daemon_problems.empty()),
+        ArchiveState(cluster, status, configured), BundleState(cluster, inventory, status.stores),
+        VerificationState(cluster, status, verified), DrillState(cluster, status.verdict),
+        RetentionState(status)}) {
+    jobs.push_back(configured ? JobJson(job, status.now) : UnscheduledJobJson(job, status.now));
   }
   return {{"now", base::Rfc3339(status.now)}, {"jobs", std::move(jobs)}};
 }

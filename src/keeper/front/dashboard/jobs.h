@@ -13,9 +13,10 @@
 
 namespace dashboard {
 
-// `verified` and `daemon_problems` are what the daemon on this state directory has saved.
+// `verified` and `daemon_problems` are what the daemon on this state directory has saved. Unless
+// it is `configured`, the cluster's schedules are not the keeper's.
 nlohmann::json JobsJson(const config::Cluster& cluster, const catalog::Inventory& inventory,
                         const ops::StatusResult& status, const agent::VerifyRecord& verified,
-                        const std::vector<std::string>& daemon_problems);
+                        const std::vector<std::string>& daemon_problems, bool configured);
 
 }  // namespace dashboard

@@ -14,7 +14,7 @@ class JobsTest : public testing::Test {
  protected:
   // Empty: it is not listed.
   std::string ResultOf(const std::string& name) const {
-    const nlohmann::json shown = JobsJson(cluster_, {}, status_, verified_, problems_);
+    const nlohmann::json shown = JobsJson(cluster_, {}, status_, verified_, problems_, configured_);
     for (const nlohmann::json& job : shown["jobs"]) {
       if (job["name"] == name) return job["result"];
     }
@@ -25,6 +25,7 @@ class JobsTest : public testing::Test {
   ops::StatusResult status_{.now = hours(500'000)};
   agent::VerifyRecord verified_;
   std::vector<std::string> problems_;
+  bool configured_ = true;
 };
 
 TEST_F(JobsTest, ADrillIsOverdueExactlyWhenThatIsARisk) {
@@ -77,6 +78,26 @@ TEST_F(JobsTest, TheDaemonIsListedWhileItHasAProblem) {
   EXPECT_EQ(ResultOf("daemon"), "");
   problems_ = {"store a cannot be written"};
   EXPECT_EQ(ResultOf("daemon"), "failed");
+}
+
+TEST_F(JobsTest, ASnapshotThatIsDueWhileTheDaemonHasAProblemIsNotOk) {
+  cluster_.policy = *config::NamedPolicy("production");
+  catalog::Object& newest = status_.stores.newest_snapshot.emplace();
+  newest.kind = catalog::Kind::kFull;
+  newest.first_revision = newest.compact_revision = newest.last_revision = 5;
+  newest.stores = {"a"};
+  newest.last_seen = {status_.now, status_.now};
+  problems_ = {"the daemon reports: cannot take a snapshot"};
+  EXPECT_EQ(ResultOf("snapshot"), "ok");
+  status_.now += cluster_.policy.full_every;
+  EXPECT_EQ(ResultOf("snapshot"), "overdue");
+}
+
+TEST_F(JobsTest, WithoutAConfigurationNoJobIsOff) {
+  configured_ = false;
+  for (const char* job : {"snapshot", "archive", "bundle", "verification", "drill", "retention"}) {
+    EXPECT_EQ(ResultOf(job), "unknown") << job;
+  }
 }
 
 }  // namespace

@@ -1,12 +1,14 @@
 #include "dashboard/json_api.h"
 
 #include <fmt/format.h>
+#include <fmt/ranges.h>
 
 #include <algorithm>
 #include <charconv>
 #include <chrono>
+#include <exception>
 #include <nlohmann/json.hpp>
-#include <thread>
+#include <set>
 #include <utility>
 
 #include "base/status.h"
@@ -31,6 +33,7 @@
 #include "ops/status.h"
 #include "restore/loss.h"
 #include "text/escape.h"
+#include "text/format.h"
 #include "text/times.h"
 #include "undelete/describe.h"
 
@@ -40,8 +43,10 @@ namespace {
 using Json = nlohmann::json;
 
 constexpr base::Duration kCatalogFreshFor = std::chrono::seconds(2);
-// How long a request waits for the catalog that another one is loading.
-constexpr base::Duration kCatalogWaitMax = std::chrono::seconds(15);
+// How long the stores may take before requests fail. Pages give the keeper 30 seconds.
+constexpr base::Duration kCatalogWaitMax = std::chrono::seconds(20);
+// A catalog that took longer is kept for those who try again. Pages do so every 10 seconds.
+constexpr base::Duration kLateCatalogFreshFor = std::chrono::seconds(15);
 // How long one request may spend on filling the cache.
 constexpr base::Duration kIndexBudget = std::chrono::milliseconds(400);
 constexpr size_t kVersionsByDefault = 50;
@@ -52,6 +57,7 @@ struct Call {
   const ops::Backups& backups;
   const std::map<std::string, std::string>& parameters;
   base::Duration catalog_age{0};
+  bool configured = true;  // as in Source
 
   std::string Text(const std::string& name, const std::string& otherwise = "") const {
     const auto found = parameters.find(name);
@@ -77,6 +83,13 @@ struct Call {
     return ops::Failure(ops::kUsage, name + ": use a whole number");
   }
   changes::CommandTarget Target() const { return ops::TargetOf(context); }
+  // For a list, in which what is missing would pass for what never was.
+  void WarnOfUnreadStores() const {
+    for (const auto& [store, why] : backups.Unreachable()) {
+      context.messages.Warn(
+          fmt::format("store {} cannot be read, so what only it has is missing here", store));
+    }
+  }
 };
 
 absl::StatusOr<Json> GetStatus(const Call& call) {
@@ -85,7 +98,7 @@ absl::StatusOr<Json> GetStatus(const Call& call) {
 
 absl::StatusOr<Json> GetOverview(const Call& call) {
   return OverviewJson(call.context.cluster, call.backups.inventory(),
-                      ops::Status(call.context, call.backups, call.catalog_age));
+                      ops::Status(call.context, call.backups, call.catalog_age), call.configured);
 }
 
 absl::StatusOr<Json> GetMembers(const Call& call) { return AskMembers(call.context, call.backups); }
@@ -96,21 +109,37 @@ absl::StatusOr<Json> GetJobs(const Call& call) {
   return JobsJson(context.cluster, call.backups.inventory(),
                   ops::Status(context, call.backups, call.catalog_age),
                   agent::LoadVerifyRecord(context.env, state_dir, context.cluster.name),
-                  agent::LoadProblems(context.env, state_dir, context.cluster.name));
+                  agent::LoadProblems(context.env, state_dir, context.cluster.name),
+                  call.configured);
 }
 
 absl::StatusOr<Json> GetSearch(const Call& call) {
+  call.WarnOfUnreadStores();
   return Search(call.context, call.backups,
                 {.text = call.Text("text"),
                  .since = call.Point("since", "24h"),
                  .timeline = call.Text("timeline")});
 }
 
-absl::StatusOr<Json> GetBackups(const Call& call) { return ToJson(ops::List(call.backups, {})); }
+absl::StatusOr<Json> GetBackups(const Call& call) {
+  call.WarnOfUnreadStores();
+  return ToJson(ops::List(call.backups, {}));
+}
 
 absl::StatusOr<Json> GetWindows(const Call& call) { return ToJson(ops::Windows(call.backups)); }
 
-absl::StatusOr<Json> GetDrills(const Call& call) { return ToJson(ops::DrillHistory(call.backups)); }
+absl::StatusOr<Json> GetDrills(const Call& call) {
+  call.WarnOfUnreadStores();
+  std::set<std::string> pruned;
+  for (const catalog::Object& object : call.backups.inventory().objects) {
+    if (object.kind == catalog::Kind::kDrill && object.pruned) pruned.insert(object.name);
+  }
+  Json drills = ToJson(ops::DrillHistory(call.backups));
+  for (Json& drill : drills) {
+    if (pruned.contains(drill["report"].get<std::string>())) drill["pruned"] = true;
+  }
+  return drills;
+}
 
 absl::StatusOr<Json> GetDrill(const Call& call) {
   return ops::DrillReport(call.context, call.backups, call.Text("report"));
@@ -130,15 +159,15 @@ absl::StatusOr<Json> GetTimeline(const Call& call) {
 }
 
 absl::StatusOr<Json> GetPoint(const Call& call) {
+  const std::string at = call.Point("at", "latest");
   ASSIGN_OR_RETURN(const catalog::RestorePoint point,
                    ops::FindPoint(call.context, call.backups,
-                                  ops::PointRequest{.at = call.Point("at", "latest"),
-                                                    .timeline = call.Text("timeline")}));
+                                  ops::PointRequest{.at = at, .timeline = call.Text("timeline")}));
   const catalog::GoodPoint good{
       .timeline = point.timeline, .revision = point.revision, .time = point.seen.to};
   const std::string flags =
       fmt::format("--timeline {} --to {}", point.timeline.Name(), point.revision);
-  return Json{
+  Json out = {
       {"timeline", point.timeline.Name()},
       {"revision", point.revision},
       {"time", base::Rfc3339(point.seen.to)},
@@ -149,6 +178,8 @@ absl::StatusOr<Json> GetPoint(const Call& call) {
       {"commands",
        {{"plan", changes::CommandLine(call.Target(), "plan", flags)},
         {"restore", ops::RestoreCommandFor(call.context, good)}}}};
+  if (base::ParseRfc3339(at).has_value()) out["asked_time"] = at;
+  return out;
 }
 
 absl::StatusOr<Json> GetActivity(const Call& call) {
@@ -160,6 +191,7 @@ absl::StatusOr<Json> GetSizes(const Call& call) {
 }
 
 absl::StatusOr<Json> GetChanges(const Call& call) {
+  call.WarnOfUnreadStores();
   history::ChangesRequest request{.since = call.Point("since", "1h"),
                                   .until = call.Point("until"),
                                   .timeline = call.Text("timeline"),
@@ -185,6 +217,7 @@ std::string UndoOfVersion(const changes::CommandTarget& target,
 }
 
 absl::StatusOr<Json> GetHistory(const Call& call) {
+  call.WarnOfUnreadStores();
   history::HistoryRequest request{.name = call.Text("key"),
                                   .timeline = call.Text("timeline"),
                                   .limit_keys = true,
@@ -363,8 +396,9 @@ Response JsonApi::Get(std::string_view path, std::string_view query,
   ops::Messages messages;
   ops::Context context = ContextOf(*cluster, messages);
   context.cancelled = &cancelled;
-  absl::StatusOr<Json> result = route->get(
-      {context, *loaded->backups, *parameters, source_.env.clock.Monotonic() - loaded->began});
+  absl::StatusOr<Json> result =
+      route->get({context, *loaded->backups, *parameters,
+                  source_.env.clock.Monotonic() - loaded->began, source_.configured});
   std::vector<ops::Message> all = messages.all();
   // Problems of the stores belong to the verdict; with every resource they would only repeat.
   if (route->get == GetStatus || route->get == GetOverview) {
@@ -380,41 +414,57 @@ ops::Context JsonApi::ContextOf(const config::Cluster& cluster, ops::Messages& m
           .messages = messages,
           .trust_any_signer = source_.trust_any_signer,
           .source_flags = source_.flags,
+          .kit = source_.kit,
           .cancelled = &stopping_};
 }
 
-bool JsonApi::IsFresh(const std::shared_ptr<const Loaded>& loaded) const {
-  return loaded != nullptr && source_.env.clock.Monotonic() - loaded->ended < kCatalogFreshFor;
+bool JsonApi::IsStale(const Loading& loading) const {
+  if (!loading.valid()) return true;
+  if (loading.wait_for(base::Duration(0)) != std::future_status::ready) return false;
+  const Loaded& loaded = *loading.get();
+  const bool late = loaded.ended - loaded.began > kCatalogWaitMax;
+  return source_.env.clock.Monotonic() - loaded.ended >=
+         (late ? kLateCatalogFreshFor : kCatalogFreshFor);
+}
+
+std::shared_ptr<const JsonApi::Loaded> JsonApi::ReadCatalog(const config::Cluster& cluster) const {
+  const base::Duration began = source_.env.clock.Monotonic();
+  ops::Messages messages;
+  absl::StatusOr<ops::Backups> backups;
+  // An exception would stay in the slot. Its text may quote a value.
+  try {
+    backups = ops::OpenBackups(ContextOf(cluster, messages), ops::Purpose::kInspect);
+  } catch (const std::exception&) {
+    backups = absl::InternalError("internal error; the command line may still work");
+  }
+  return std::make_shared<const Loaded>(
+      Loaded{std::move(backups), messages.all(), began, source_.env.clock.Monotonic()});
 }
 
 std::shared_ptr<const JsonApi::Loaded> JsonApi::Load(const config::Cluster& cluster) {
   Slot& slot = slots_.at(cluster.name);
-  // A store that hangs must not take every worker from the other clusters.
-  const base::Duration give_up = source_.env.clock.Monotonic() + kCatalogWaitMax;
-  while (!slot.mutex.try_lock()) {
-    if (source_.env.clock.Monotonic() > give_up) {
-      return std::make_shared<const Loaded>(
-          Loaded{absl::UnavailableError("the stores are slow to respond; try again")});
+  Loading loading;
+  base::Duration waited{0};
+  {
+    const base::MutexLock lock(slot.mutex);
+    if (IsStale(slot.loading)) {
+      slot.began = source_.env.clock.Monotonic();
+      slot.loading =
+          std::async(std::launch::async, [this, &cluster] { return ReadCatalog(cluster); }).share();
     }
-    std::this_thread::sleep_for(std::chrono::milliseconds(10));
+    loading = slot.loading;
+    waited = source_.env.clock.Monotonic() - slot.began;
   }
-  const base::MutexLock lock(slot.mutex, std::adopt_lock);
-  if (IsFresh(slot.loaded)) return slot.loaded;
-  slot.loaded.reset();
-  const base::Duration began = source_.env.clock.Monotonic();
-  ops::Messages messages;
-  absl::StatusOr<ops::Backups> backups =
-      ops::OpenBackups(ContextOf(cluster, messages), ops::Purpose::kInspect);
-  slot.loaded = std::make_shared<const Loaded>(
-      Loaded{std::move(backups), messages.all(), began, source_.env.clock.Monotonic()});
-  return slot.loaded;
+  if (loading.wait_for(kCatalogWaitMax - waited) == std::future_status::ready) return loading.get();
+  return std::make_shared<const Loaded>(Loaded{absl::UnavailableError(fmt::format(
+      "a store has not responded for {} ({})", text::SpanText(std::max(waited, kCatalogWaitMax)),
+      fmt::join(cluster.stores, " or ")))});
 }
 
 void JsonApi::DropStaleCatalogs() {
   for (auto& [name, slot] : slots_) {
-    if (!slot.mutex.try_lock()) continue;
-    const base::MutexLock lock(slot.mutex, std::adopt_lock);
-    if (!IsFresh(slot.loaded)) slot.loaded.reset();
+    const base::MutexLock lock(slot.mutex);
+    if (IsStale(slot.loading)) slot.loading = {};
   }
 }
 

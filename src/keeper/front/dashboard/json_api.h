@@ -3,6 +3,7 @@
 #pragma once
 
 #include <atomic>
+#include <future>
 #include <map>
 #include <memory>
 #include <string>
@@ -23,6 +24,9 @@ struct Source {
   const config::Config& config;
   bool trust_any_signer = false;
   std::vector<std::string> flags;  // as ops::Context::source_flags
+  std::string kit;                 // as ops::Context::kit
+  // False: `config` was made from a kit or a store, so its schedules are not the keeper's.
+  bool configured = true;
 };
 
 struct Response {
@@ -41,7 +45,7 @@ class JsonApi {
   // Whether the resource reads the content of backups, which can take long and much memory.
   static bool ReadsContent(std::string_view path);
 
-  // Ends the loading of catalogs early, now and from now on.
+  // Ends the loading of catalogs early, now and from now on. The destructor waits for that.
   void Stop() { stopping_ = true; }
   // Frees the catalogs that are too old to be used again.
   void DropStaleCatalogs();
@@ -53,15 +57,19 @@ class JsonApi {
     base::Duration began{0};  // monotonic, as is `ended`
     base::Duration ended{0};
   };
+  // A catalog is loaded on a thread of its own, so that a store that hangs holds up no request.
+  using Loading = std::shared_future<std::shared_ptr<const Loaded>>;
   struct Slot {
-    base::Mutex mutex;  // held while the catalog is loaded
-    std::shared_ptr<const Loaded> loaded ABSL_GUARDED_BY(mutex);
+    base::Mutex mutex;
+    Loading loading ABSL_GUARDED_BY(mutex);
+    base::Duration began ABSL_GUARDED_BY(mutex){0};
   };
 
   ops::Context ContextOf(const config::Cluster& cluster, ops::Messages& messages) const;
   // The requests of one page share a catalog.
   std::shared_ptr<const Loaded> Load(const config::Cluster& cluster);
-  bool IsFresh(const std::shared_ptr<const Loaded>& loaded) const;
+  std::shared_ptr<const Loaded> ReadCatalog(const config::Cluster& cluster) const;
+  bool IsStale(const Loading& loading) const;
 
   const Source source_;
   std::atomic<bool> stopping_ = false;

@@ -5,13 +5,13 @@
 #include <algorithm>
 #include <chrono>
 #include <nlohmann/json.hpp>
-#include <set>
 
 #include "base/status.h"
 #include "base/time_text.h"
 #include "catalog/breaks.h"
 #include "catalog/coverage.h"
 #include "catalog/windows.h"
+#include "ops/store_state.h"
 
 namespace dashboard {
 namespace {
@@ -83,22 +83,29 @@ const char* TitleOf(catalog::RiskKind kind) {
   return "The keeper reports a problem.";
 }
 
-nlohmann::json StoresJson(const config::Cluster& cluster, const catalog::Inventory& inventory,
-                          const ops::StatusResult& status) {
-  std::set<std::string> damaged, behind = status.stores.lacking;
-  const std::vector<std::string>& lagging = status.stores.sufficiency.lagging_stores;
-  behind.insert(lagging.begin(), lagging.end());
-  for (const catalog::Object& object : inventory.objects) {
-    if (!object.pruned) damaged.insert(object.damaged.begin(), object.damaged.end());
+// Whether the risk says only that the cluster was not asked, or that its policy is not known.
+bool IsOfWhatWasNotAsked(const catalog::Risk& risk, const config::Cluster& cluster,
+                         const ops::StatusResult& status, const catalog::Inventory& inventory) {
+  if (!cluster.endpoints.empty()) return false;
+  if (risk.kind == catalog::RiskKind::kClusterUnknown) return true;
+  if (risk.kind != catalog::RiskKind::kRestorePointOverdue || !status.verdict.rpo.has_value() ||
+      !status.stores.timeline.has_value()) {
+    return false;
   }
+  // The stores hear of an idle cluster only by heartbeats, or by snapshots.
+  const bool archived = !catalog::PartsOf(inventory, *status.stores.timeline).segments.empty();
+  return *status.verdict.rpo <=
+         (archived ? 3 * agent::kHeartbeatEvery : agent::RpoLimit(*config::NamedPolicy("dev")));
+}
+
+nlohmann::json UnknownsJson(const config::Cluster& cluster, const ops::StatusResult& status,
+                            bool configured) {
   nlohmann::json out = nlohmann::json::array();
-  for (const std::string& store : cluster.stores) {
-    const char* state = std::ranges::count(status.stores.unreadable, store) > 0 ? "down"
-                        : damaged.contains(store)                               ? "damaged"
-                        : behind.contains(store)                                ? "behind"
-                                                                                : "ok";
-    out.push_back({{"name", store}, {"state", state}});
+  if (cluster.endpoints.empty()) out.push_back("cluster");
+  if (!status.verdict.drill.has_value() && !status.stores.unreadable.empty()) {
+    out.push_back("last_drill");
   }
+  if (!configured) out.push_back("mass_deletions");
   return out;
 }
 
@@ -139,27 +146,36 @@ std::vector<Day> RecentDays(const catalog::Inventory& inventory, catalog::Time n
 }
 
 nlohmann::json OverviewJson(const config::Cluster& cluster, const catalog::Inventory& inventory,
-                            const ops::StatusResult& status) {
-  nlohmann::json out = {{"now", base::Rfc3339(status.now)},
-                        {"status", ops::ToJson(status)},
-                        {"risks", nlohmann::json::array()},
-                        {"stores", StoresJson(cluster, inventory, status)},
-                        {"days", nlohmann::json::array()}};
+                            const ops::StatusResult& status, bool configured) {
+  nlohmann::json out = {
+      {"now", base::Rfc3339(status.now)},  {"status", ops::ToJson(status)},
+      {"risks", nlohmann::json::array()},  {"unknown", UnknownsJson(cluster, status, configured)},
+      {"stores", nlohmann::json::array()}, {"days", nlohmann::json::array()}};
+  for (const std::string& store : cluster.stores) {
+    out["stores"].push_back({{"name", store}, {"state", ops::StoreState(status.stores, store)}});
+  }
   for (size_t i = 0; i < status.verdict.risks.size(); ++i) {
     const catalog::Risk& risk = status.verdict.risks[i];
+    if (IsOfWhatWasNotAsked(risk, cluster, status, inventory)) continue;
     // Of the two ways out of an alarm, the one to copy is the one that loses nothing.
     const bool restores =
         risk.kind == catalog::RiskKind::kAlarm && !status.restore_last_good.empty();
     out["risks"].push_back({{"title", TitleOf(risk.kind)},
                             {"text", risk.Sentence()},
                             {"command", restores ? status.restore_last_good : status.remedies[i]}});
+    if (restores) {
+      out["risks"].back().update({{"command_title", "Restore the last good point into a directory"},
+                                  {"otherwise", status.remedies[i]}});
+    }
   }
   for (const Day& day : RecentDays(inventory, status.now)) {
     out["days"].push_back({{"date", base::Rfc3339(day.start).substr(0, 10)}, {"state", day.state}});
   }
   if (const auto& newest = status.stores.newest_snapshot; newest.has_value()) {
     out["last_snapshot"] = base::Rfc3339(newest->last_seen.to);
-    out["next_snapshot"] = base::Rfc3339(newest->last_seen.from + cluster.policy.full_every);
+    if (configured) {
+      out["next_snapshot"] = base::Rfc3339(newest->last_seen.from + cluster.policy.full_every);
+    }
   }
   if (const auto& drill = status.verdict.drill; drill.has_value()) {
     out["last_drill"] = {{"began", base::Rfc3339(drill->began)},
@@ -182,6 +198,7 @@ nlohmann::json UnknownOverviewJson(const std::string& check_command, const confi
   return {{"now", base::Rfc3339(now)},
           {"status", ops::UnknownStatusJson(cluster.name)},
           {"risks", nlohmann::json::array({risk})},
+          {"unknown", {"cluster", "last_drill", "mass_deletions"}},
           {"stores", std::move(stores)},
           {"days", nlohmann::json::array()}};
 }

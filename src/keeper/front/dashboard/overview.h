@@ -23,8 +23,9 @@ struct Day {
 // The last 30 days, oldest first.
 std::vector<Day> RecentDays(const catalog::Inventory& inventory, catalog::Time now);
 
+// Unless it is `configured`, the cluster's policy and the daemon's files are not known.
 nlohmann::json OverviewJson(const config::Cluster& cluster, const catalog::Inventory& inventory,
-                            const ops::StatusResult& status);
+                            const ops::StatusResult& status, bool configured);
 // Of a cluster whose backups cannot be opened.
 nlohmann::json UnknownOverviewJson(const std::string& check_command, const config::Cluster& cluster,
                                    const absl::Status& why, catalog::Time now);

@@ -8,7 +8,11 @@ if (given !== null) {
   history.replaceState(null, '', location.pathname + location.hash);
 }
 
-// Resolves to {result, warnings}. Rejects with an Error whose message is for people.
+// The keeper words its messages for the command line. Quotations and whole commands stay as they are.
+const FIELDS = {'--since': '“From”', '--until': '“To”', '--timeline': 'timeline', 'add --timeline': 'choose timeline'};
+const inPageWords = (text) => text.replace(/`[^`]*`|"[^"]*"|engram-keeper .*|(?:add )?--timeline\b|--since\b|--until\b/g, (found) => FIELDS[found] ?? found);
+
+// Resolves to {result, warnings, notes}. Rejects with an Error whose message is for people.
 export async function get(path, parameters, signal) {
   const query = new URLSearchParams(Object.entries(parameters).filter(([, value]) => value)).toString();
   let response, body;
@@ -19,8 +23,10 @@ export async function get(path, parameters, signal) {
     throw error.name === 'AbortError' ? error : new Error('the keeper does not respond');
   }
   if (response.status === 401) location.assign('?token=' + location.hash);
-  if (!response.ok) throw new Error(body.error);
-  return body;
+  // The plan of an undelete stands beside its command, whose flags it names.
+  const worded = path.endsWith('/undelete') ? String : inPageWords;
+  if (!response.ok) throw new Error(worded(body.error));
+  return {result: body.result, warnings: body.warnings.map(worded), notes: body.notes.map(worded)};
 }
 
 // Resolves after `milliseconds`, unless the page is left first.

@@ -1,26 +1,19 @@
 // Two cards of the overview: the members, and the keeper's jobs.
-import {pause} from './api.js';
 import {warningsBanner} from './banners.js';
 import {badge, failure, h, loading, refill, sentence, table} from './dom.js';
 import {agoText, countText, parseTime, roughText, sizeText, timeText} from './format.js';
+import {keepCurrent} from './live.js';
 
-const REFRESH_EVERY = 10e3;
-const RESPONSE_WITHIN = 30e3;
 const HEALTH = {healthy: ['good', '✓ Healthy'], unhealthy: ['bad', '! Unhealthy'], unreachable: ['bad', '! Unreachable'], unknown: ['plain', 'Unknown']};
-const RESULTS = {ok: ['good', '✓ OK'], failed: ['bad', '! Failed'], overdue: ['warn', 'Overdue'], running: ['plain', 'Running'], never: ['warn', 'Not yet'], off: ['plain', 'Off']};
+const RESULTS = {ok: ['good', '✓ OK'], failed: ['bad', '! Failed'], overdue: ['warn', 'Overdue'], running: ['plain', 'Running'], never: ['warn', 'Not yet'],
+  off: ['plain', 'Off'], unknown: ['plain', 'Unknown']};
 
 const capitalised = (word) => word[0].toUpperCase() + word.slice(1);
 
-// Fills `card` anew until the page is left. An old "healthy" must not stay up while the keeper hangs.
-async function keepCurrent({signal, api}, card, title, resource, content) {
+function keepCard({signal, api}, card, title, resource, content) {
   const put = (...body) => refill(card, h('h2', title), body);
   put(loading());
-  while (!signal.aborted) {
-    const overdue = setTimeout(() => put(failure(new Error(`the keeper has not responded for ${RESPONSE_WITHIN / 1000} s`))), RESPONSE_WITHIN);
-    put(await api(resource).then(({result, warnings: texts}) => [warningsBanner(texts), content(result)], failure));
-    clearTimeout(overdue);
-    await pause(REFRESH_EVERY, signal);
-  }
+  keepCurrent(signal, () => api(resource), ({value, error}) => put(error ? failure(error) : [warningsBanner(value.warnings), content(value.result)]));
 }
 
 function serverText({server, version, engram_version: own}) {
@@ -53,5 +46,5 @@ function jobsContent({now, jobs}) {
     next(job), job.note && sentence(job.note)]));
 }
 
-export const showMembers = (page, card) => keepCurrent(page, card, 'Members', 'members', membersContent);
-export const showJobs = (page, card) => keepCurrent(page, card, 'Jobs', 'jobs', jobsContent);
+export const showMembers = (page, card) => keepCard(page, card, 'Members', 'members', membersContent);
+export const showJobs = (page, card) => keepCard(page, card, 'Jobs', 'jobs', jobsContent);

@@ -1,8 +1,9 @@
 // What changed between two times, and how to undo it.
 import {badge, command, field, fill, h, headline, lazy, link, show, submitTo, warnings} from './dom.js';
 import {countText, parseTime, plural, timeText} from './format.js';
+import {keepAnswer} from './live.js';
 import {TONES, undeletePlan} from './object.js';
-import {timelineField} from './timeline-picker.js';
+import {timelineField, timelineOptions} from './timeline-picker.js';
 
 const RANGES = {'15m': '15 minutes', '1h': 'hour', '6h': '6 hours', '24h': '24 hours'};
 
@@ -11,7 +12,7 @@ function filterForm({cluster, parameters}, timelines) {
   const check = (label, name) => h('label.check', h('input', {type: 'checkbox', name, value: 'true', checked: parameters[name] === 'true'}), label);
   return h('form.card.stack', {onsubmit: submitTo(cluster, 'changes')},
     h('.row.fields', input('From', 'since', '15m'), input('To', 'until', 'now'), input('Namespace', 'namespace', 'all'), input('Kind', 'kind', 'all'),
-      timelineField(timelines, parameters.timeline, 'The newest'), h('button.primary', 'Show')),
+      timelineField(timelineOptions(timelines), parameters.timeline, 'The newest'), h('button.primary', 'Show')),
     h('.row.spread', h('.row', check('Only deletions', 'deleted'), check('Every update, unfolded', 'all')),
       h('.row.small', h('span.muted', 'Last'), Object.entries(RANGES).map(([since, text]) => h('a', {href: link(cluster, 'changes', {...parameters, since, until: ''})}, text)))));
 }
@@ -37,15 +38,14 @@ function entryItem({cluster, api}, timeline, entry) {
         h('ul.members', entry.members.map((member) => h('li', objectLink(member.key, member.name)))))));
 }
 
-export async function changesPage(page) {
-  const {root, cluster, api, parameters} = page;
-  const {result: timelines} = await api('windows');
+function drawChanges(page, root, timelines) {
+  const {cluster, api, parameters} = page;
   const list = h('section.card.stack', {'aria-label': 'Changes'});
   const since = parameters.since || '15m';
   const range = RANGES[since] && !parameters.until ? `In the last ${RANGES[since]}` : `From ${since} to ${parameters.until || 'now'}`;
   fill(root, headline(null, `Changes in ${cluster}`, `${range}, newest first.`), filterForm(page, timelines), list);
 
-  await show(list, async () => {
+  show(list, async () => {
     const {result, warnings: texts, notes} = await api('changes', {...parameters, since});
     const hidden = Object.values(result.hidden).reduce((sum, count) => sum + count);
     const more = (changed, text) => h('a', {href: link(cluster, 'changes', {...parameters, ...changed})}, text);
@@ -60,3 +60,5 @@ export async function changesPage(page) {
     ];
   });
 }
+
+export const changesPage = (page) => keepAnswer(page, (root, timelines) => drawChanges(page, root, timelines));

@@ -2,39 +2,44 @@
 import {pause} from './api.js';
 import {alarmsAndRisks, warningsBanner} from './banners.js';
 import {chart, colour} from './charts.js';
-import {badge, choice, command, facts, failure, field, fill, h, headline, link, loading, show, table, warnings} from './dom.js';
-import {overviewFacts} from './fleet.js';
+import {badge, choice, command, facts, failure, field, fill, h, headline, link, loading, refill, show, table, warnings} from './dom.js';
+import {STATES, overviewFacts, stateOf} from './fleet.js';
 import {MINUTE, countText, isoTime, parseTime, plural, sizeText, timeText} from './format.js';
 import {showJobs, showMembers} from './cards.js';
+import {RENEW_EVERY, keepCurrent} from './live.js';
 import {Timeline} from './timeline.js';
-import {timelinePicker} from './timeline-picker.js';
+import {timelineOptions, timelinePicker} from './timeline-picker.js';
 
 const SERIES_MAX = 6;
 const WINDOWS_MAX = 100;
 
-// Calls `use` with each partial result, until the keeper has indexed everything.
-async function untilIndexed({api, signal}, resource, progress, use) {
-  try {
-    for (let pending = 1; pending > 0;) {
+// Calls `use` with each result: often while the keeper is indexing, and then once a minute.
+async function keepIndexed({api, signal}, resource, progress, use) {
+  while (!signal.aborted) {
+    let wait = RENEW_EVERY;
+    try {
       const {result, warnings: texts} = await api(resource);
-      pending = result.pending;
       use(result);
-      fill(progress, pending > 0 && h('p.small.muted', {'aria-busy': 'true'}, `Reading the backups for the first time: ${countText(pending)} to go…`), warningsBanner(texts));
-      if (pending > 0) await pause(200, signal);
+      refill(progress, result.pending > 0 && h('p.small.muted', {'aria-busy': 'true'}, `Reading the backups: ${countText(result.pending)} to go…`), warningsBanner(texts));
+      wait = result.pending > 0 ? 200 : MINUTE;
+    } catch (error) {
+      fill(progress, failure(error));
     }
-  } catch (error) {
-    if (error.name !== 'AbortError') fill(progress, failure(error));
+    await pause(wait, signal);
   }
 }
 
+// On a quiet cluster, the revision is much older than the time that was asked for.
+const chosenTime = (point) => parseTime(point.asked_time ?? point.time);
+
 function planContent(cluster, {result: point, warnings: texts}) {
-  const time = parseTime(point.time);
+  const time = chosenTime(point);
   const step = (title, text) => h('.stack.tight', h('h3', title), command(text));
   return [
     warnings(texts),
-    facts(['Revision', point.revision, timeText(time)],
+    facts(['Revision', point.revision, timeText(parseTime(point.time))],
       ['To fetch', sizeText(point.bytes_to_fetch), `a snapshot and ${plural(point.replayed_revisions, 'revision')}`],
-      ['Would be lost', plural(point.revisions_after, 'revision'), 'and any that are not backed up']),
+      ['Would be lost', plural(point.revisions_after, 'revision'), `at ${timeText(Date.now()).slice(11)}, and any that are not backed up`]),
     step('Roll the cluster back: prints the runbook', point.commands.plan),
     step('Or restore into a directory', point.commands.restore),
     h('p.small', h('a', {href: link(cluster, 'changes', {since: isoTime(time - 5 * MINUTE), until: isoTime(time + 15 * MINUTE)})},
@@ -57,26 +62,53 @@ function windowsTable(timelines) {
     rows.length > WINDOWS_MAX && h('p.small.muted', 'These are the newest. ', h('code', 'engram-keeper windows'), ' lists all.'));
 }
 
-async function showTimeline(page, card) {
-  const {result: data} = await page.api('timeline');
+// The form that asks for a restore plan, the plan, and `choose`, which asks for that of a time.
+function planForm(page, timelines, onTime) {
   const plan = h('.stack');
-  const input = field('Time or revision', {name: 'at', required: true, placeholder: '2026-08-10T02:14:05Z, 10m ago, latest, or a revision'});
-  const picker = timelinePicker(data.timelines, page.parameters.timeline, 'The one of that time');
-  const choose = (at) => {
-    const point = {at, timeline: picker ? picker.lastChild.value : ''};
+  const input = field('Time or revision', {name: 'at', required: true, placeholder: 'yesterday 14:00, 2026-08-10T02:14:05Z, 10m ago, latest, or a revision'});
+  const picker = timelinePicker(timelineOptions(timelines), page.parameters.timeline, 'The one of that time');
+  // The timeline that a link has set goes with that link's point alone.
+  let byHand = false, latest;
+  picker && picker.addEventListener('change', () => (byHand = true));
+  input.addEventListener('input', () => picker && !byHand && (picker.lastChild.value = ''));
+  const ask = (at) => {
+    const point = latest = {at, timeline: picker ? picker.lastChild.value : ''};
     input.lastChild.value = at;
     history.replaceState(null, '', link(page.cluster, '', point));
-    timeline.setPicked(at.endsWith('Z') ? parseTime(at) : NaN);
-    show(plan, async () => planContent(page.cluster, await page.api('point', point))).then(() => plan.scrollIntoView({block: 'nearest'}));
+    onTime(at.endsWith('Z') ? parseTime(at) : NaN);
+    show(plan, async () => {
+      const response = await page.api('point', point);
+      if (point === latest) onTime(chosenTime(response.result));
+      return planContent(page.cluster, response);
+    }).then(() => plan.scrollIntoView({block: 'nearest'}));
   };
-  const timeline = new Timeline(card, data, page.signal, (time) => choose(isoTime(time)));
-  const progress = h('.stack', loading());
-  card.append(progress, h('form', {onsubmit: (event) => {
+  const form = h('form', {onsubmit: (event) => {
     event.preventDefault();
-    choose(input.lastChild.value.trim());
-  }}, h('.row.fields', input, picker, h('button.primary', 'Show the restore plan'))), plan, windowsTable(data.timelines));
-  if (page.parameters.at) choose(page.parameters.at);
-  await untilIndexed(page, 'activity', progress, (activity) => timeline.setMinutes(activity.minutes));
+    ask(input.lastChild.value.trim());
+  }}, h('.row.fields', input, picker, h('button.primary', 'Show the restore plan')));
+  return {form, plan, ask, choose: (at) => {
+    if (picker) picker.lastChild.value = '';
+    ask(at);
+  }};
+}
+
+// A plan and its commands stay through an outage; what can be restored does not.
+function showTimeline(page, card) {
+  const [outage, lanes, progress, windows] = [loading(), null, loading(), null].map((content) => h('.stack.tight', content));
+  let timeline, asking;
+  fill(card, outage, lanes);
+  keepCurrent(page.signal, () => page.api('timeline'), ({value, error}) => {
+    fill(outage, error && [h('h2', 'What can be restored is unknown'), failure(error)]);
+    lanes.hidden = progress.hidden = windows.hidden = Boolean(error);
+    if (error) return;
+    refill(windows, windowsTable(value.result.timelines));
+    if (timeline) return timeline.setData(value.result);
+    timeline = new Timeline(lanes, value.result, page.signal, (at) => asking.choose(at));
+    asking = planForm(page, value.result.timelines, (time) => timeline.setPicked(time));
+    card.append(progress, asking.form, asking.plan, windows);
+    if (page.parameters.at) asking.ask(page.parameters.at);
+    keepIndexed(page, 'activity', progress, (activity) => timeline.setMinutes(activity.minutes));
+  });
 }
 
 // The largest groups of the newest snapshot, and the rest as one.
@@ -89,7 +121,7 @@ function sizeSeries(points, by) {
     .filter((one) => one.bytes.some((bytes) => bytes > 0));
 }
 
-async function showSizes(page, card) {
+function showSizes(page, card) {
   let points = [], by = 'resources', drawn = new AbortController();
   page.signal.addEventListener('abort', () => drawn.abort());
   const body = h('.stack'), progress = h('.stack', loading());
@@ -114,26 +146,29 @@ async function showSizes(page, card) {
     by = value;
     draw();
   })), body, progress);
-  await untilIndexed(page, 'sizes', progress, (sizes) => {
+  keepIndexed(page, 'sizes', progress, (sizes) => {
     points = sizes.points;
     draw();
   });
 }
 
-export async function clusterPage(page) {
-  const {root, cluster, api} = page;
-  const summary = h('.stack.tight');
-  const [timelineCard, membersCard, jobsCard] = [loading(), null, null].map((content) => h('section.card.stack.tight', content));
+function summaryContent(cluster, {value, error}) {
+  const overview = value?.result, state = stateOf(overview);
+  const [tone, , title] = STATES[state];
+  if (error) return [headline(tone, title(cluster)), failure(error)];
+  const checked = `Checked ${timeText(parseTime(overview.now))} UTC.${state === 'unasked' ? ' The cluster itself was not asked.' : ''}`;
+  return [h('.verdict', headline(tone, title(cluster, 'is'), checked), overviewFacts(overview)), alarmsAndRisks(cluster, overview), warningsBanner(value.warnings)];
+}
+
+export function clusterPage(page) {
+  const {root, signal, cluster, api} = page;
+  const summary = h('.stack.tight', loading());
+  const [timelineCard, membersCard, jobsCard] = [0, 1, 2].map(() => h('section.card.stack.tight'));
   const sizes = h('.stack');
   fill(root, summary, timelineCard, membersCard, jobsCard,
     h('details.card', {ontoggle: () => sizes.firstChild || showSizes(page, sizes)}, h('summary', h('h2', 'Size over time')), sizes));
+  keepCurrent(signal, () => api('overview'), (report) => refill(summary, summaryContent(cluster, report)));
+  showTimeline(page, timelineCard);
   showMembers(page, membersCard);
   showJobs(page, jobsCard);
-  show(summary, async () => {
-    const {result: overview} = await api('overview');
-    const good = overview.status.protected;
-    return [h('.verdict', headline(good ? 'good' : 'bad', `${cluster} is ${good ? 'protected' : 'at risk'}`, `Checked ${timeText(parseTime(overview.now))} UTC.`),
-      overviewFacts(overview)), alarmsAndRisks(cluster, overview)];
-  });
-  await showTimeline(page, timelineCard).catch((error) => fill(timelineCard, failure(error)));
 }

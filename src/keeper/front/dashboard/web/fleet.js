@@ -1,24 +1,39 @@
 // The first page: whether all is well, and a card for each cluster.
-import {get, pause} from './api.js';
+import {get} from './api.js';
 import {alarmsAndRisks} from './banners.js';
 import {badge, facts, fill, h, headline, link, loading, notice, refill, sentence, swatch} from './dom.js';
 import {MINUTE, agoText, parseTime, plural, roughText, spanText, timeText} from './format.js';
+import {keepCurrent} from './live.js';
 
-const REFRESH_EVERY = 10e3;
-const RESPONSE_WITHIN = 30e3;
 const DAY_STATES = {continuous: 'Every change', gap: 'Has a gap', snapshots: 'Snapshots only', none: 'No backups'};
+
+// For each state of a cluster: its tone, its badge, and the headline of the clusters `who`.
+export const STATES = {
+  risk: ['bad', '! At risk', (who, are) => `${who} ${are} at risk`],
+  unknown: ['bad', 'Unknown', (who) => `The state of ${who} is unknown`],
+  unasked: ['plain', 'Backups only', (who) => `No fault was found in the backups of ${who}`],
+  protected: ['good', '✓ Protected', (who, are) => `${who} ${are} protected`],
+};
+
+// What is not known yet, or no longer, is never called protected.
+export function stateOf(overview) {
+  if (!overview) return 'unknown';
+  return overview.status.protected ? 'protected' : overview.risks.length > 0 ? 'risk' : 'unasked';
+}
 
 export function overviewFacts(overview) {
   const now = parseTime(overview.now);
-  const {status, last_drill: drill, last_snapshot: last, next_snapshot: next, stores} = overview;
+  const {status, last_drill: drill, last_snapshot: last, next_snapshot: next, stores, unknown} = overview;
   const untilNext = next && parseTime(next) - now;
   const faulty = stores.filter((store) => store.state !== 'ok');
   return facts(
     ['RPO now', status.rpo_seconds === undefined ? 'Unknown' : spanText(status.rpo_seconds), 'would be lost'],
-    ['RTO at last drill', !drill ? 'No drill yet' : drill.passed ? spanText(drill.rto_seconds) : 'Failed', drill && agoText(parseTime(drill.began), now)],
+    ['RTO at last drill', drill ? (drill.passed ? spanText(drill.rto_seconds) : 'Failed') : unknown.includes('last_drill') ? 'Unknown' : 'No drill yet',
+      drill && agoText(parseTime(drill.began), now)],
     ['Next snapshot', !next ? 'Unknown' : untilNext > 0 ? `in ${roughText(untilNext)}` : untilNext > -5 * MINUTE ? 'Due now' : 'Overdue',
       last && `last one ${agoText(parseTime(last), now)}`],
-    ['Stores', `${stores.length - faulty.length} of ${stores.length} ok`, stores.map((store) => `${store.name} ${store.state}`).join(' · ')]);
+    ['Stores', stores.some((store) => store.state === 'unknown') ? 'Unknown' : `${stores.length - faulty.length} of ${stores.length} ok`,
+      stores.map((store) => `${store.name} ${store.state}`).join(' · ')]);
 }
 
 function dayStrip(days) {
@@ -31,24 +46,23 @@ function dayStrip(days) {
 }
 
 function cardContent(cluster, {overview, error}) {
-  const state = error ? badge('bad', 'Unknown') : overview.status.protected ? badge('good', '✓ Protected') : badge('bad', '! At risk');
   return [
-    h('.row.spread', h('.row', h('h2', h('a', {href: link(cluster)}, cluster)), state),
+    h('.row.spread', h('.row', h('h2', h('a', {href: link(cluster)}, cluster)), badge(...STATES[stateOf(overview)])),
       h('.row.small', h('a', {href: link(cluster)}, 'Overview'), h('a', {href: link(cluster, 'changes')}, 'Changes'))),
-    error ? notice('bad', h('p', sentence(error.message))) : [alarmsAndRisks(cluster, overview), overviewFacts(overview), dayStrip(overview.days)],
+    error ? notice('bad', h('p', sentence(error.message))) : [alarmsAndRisks(cluster, overview), overviewFacts(overview), overview.days.length > 0 && dayStrip(overview.days)],
   ];
 }
 
-// What is not known yet, or no longer, is never called protected.
 function verdict(clusters, reports) {
-  const named = (test) => clusters.filter((name) => reports.has(name) && test(reports.get(name)));
-  const atRisk = named((report) => report.error || !report.overview.status.protected);
-  const deleted = named((report) => report.overview?.status.mass_deletions?.length);
+  const named = (test) => clusters.filter((name) => reports.has(name) && test(reports.get(name).overview));
+  const deleted = named((overview) => overview?.status.mass_deletions?.length);
   const checked = `Checked ${timeText(Date.now())} UTC.`;
   const deletions = deleted.length > 0 ? `Mass deletion in ${deleted.join(', ')}. ` : '';
-  if (atRisk.length > 0) {
-    const who = atRisk.length === 1 ? `${atRisk[0]} is` : `${atRisk.length} of ${plural(clusters.length, 'cluster')} are`;
-    return headline('bad', `${who} at risk`, deletions + checked);
+  for (const state of ['risk', 'unknown', 'unasked']) {
+    const [tone, , title] = STATES[state];
+    const names = named((overview) => stateOf(overview) === state);
+    if (names.length === 0) continue;
+    return headline(tone, names.length === 1 ? title(names[0], 'is') : title(`${names.length} of ${plural(clusters.length, 'cluster')}`, 'are'), deletions + checked);
   }
   if (reports.size < clusters.length) return headline('plain', 'Checking…', `${reports.size} of ${plural(clusters.length, 'cluster')} checked.`);
   const all = clusters.length === 1 ? `${clusters[0]} is protected` : `All ${clusters.length} clusters are protected`;
@@ -74,14 +88,5 @@ export function fleetPage({root, signal, clusters}) {
     root.append(...[...clusters.keys()].sort((a, b) => urgency(reports.get(clusters[b])) - urgency(reports.get(clusters[a]))).map((at) => cards[at]));
   };
 
-  clusters.forEach(async (name, i) => {
-    while (!signal.aborted) {
-      // An old verdict must not stay up while the keeper or a store hangs.
-      const overdue = setTimeout(() => update(i, {error: new Error(`the keeper has not responded for ${RESPONSE_WITHIN / 1000} s`)}), RESPONSE_WITHIN);
-      const report = await get(`clusters/${name}/overview`, {}, signal).then(({result}) => ({overview: result}), (error) => ({error}));
-      clearTimeout(overdue);
-      update(i, report);
-      await pause(REFRESH_EVERY, signal);
-    }
-  });
+  clusters.forEach((name, i) => keepCurrent(signal, () => get(`clusters/${name}/overview`, {}, signal), ({value, error}) => update(i, {overview: value?.result, error})));
 }

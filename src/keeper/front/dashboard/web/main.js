@@ -49,7 +49,7 @@ async function route() {
     document.title = `${page ? `${page.title} · ${cluster}` : 'Fleet'} · Engram Keeper`;
     if (cluster && !page) throw new Error('there is no such cluster or page');
     const api = (resource, parameters = {}) => get(`clusters/${cluster}/${resource}`, parameters, signal);
-    await (page ? page.render : fleetPage)({root, signal, clusters, cluster, api, parameters: Object.fromEntries(new URLSearchParams(query))});
+    (page ? page.render : fleetPage)({root, signal, clusters, cluster, api, parameters: Object.fromEntries(new URLSearchParams(query))});
   } catch (error) {
     if (error.name !== 'AbortError') fill(root, failure(error));
   }

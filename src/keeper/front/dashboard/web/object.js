@@ -1,6 +1,7 @@
 // One object's versions with their diffs, and the plan of an undelete.
 import {badge, command, fill, h, headline, lazy, link, show, warnings} from './dom.js';
 import {parseTime, sizeText, timeText} from './format.js';
+import {keepAnswer} from './live.js';
 
 export const TONES = {created: 'good', changed: 'plain', deleted: 'bad'};
 const LINE_TONES = {'+': '.good', '-': '.bad', '@': '.muted'};
@@ -13,11 +14,11 @@ export function undeletePlan({result: plan, warnings: texts}) {
 
 const diffView = (diff) => h('pre.diff', {tabindex: 0}, diff.trimEnd().split('\n').map((line) => h(`span${LINE_TONES[line[0]] ?? ''}`, line)));
 
-export async function objectPage({root, cluster, api, parameters: {key, timeline, limit}}) {
+function drawObject({cluster, api, parameters: {key, timeline, limit}}, root) {
   const title = h('div', headline(null, key, 'History, newest first.'));
   const list = h('section.card.stack', {'aria-label': 'Versions'});
   fill(root, title, list);
-  await show(list, async () => {
+  show(list, async () => {
     const {result: history, warnings: texts} = await api('history', {key, timeline, limit});
     fill(title, headline(null, history.name, history.object ? 'History, newest first. The data of Secrets is hidden.' : 'History, newest first. Values of plain keys are not shown.'));
     const opened = history.versions.filter((version) => version.diff && !version.routine).slice(-OPEN_DIFFS);
@@ -36,3 +37,5 @@ export async function objectPage({root, cluster, api, parameters: {key, timeline
       history.versions.length === 0 && h('p', 'The backups hold no version of it.')];
   });
 }
+
+export const objectPage = (page) => keepAnswer(page, (root) => drawObject(page, root));

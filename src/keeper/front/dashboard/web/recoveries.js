@@ -2,6 +2,7 @@
 import {badge, command, facts, fill, h, headline, link, sentence, table, warnings} from './dom.js';
 import {outcome, phasesTable} from './drills.js';
 import {parseTime, spanText, timeText} from './format.js';
+import {keepPage} from './live.js';
 
 const ACTIONS = {check: 'Check', repair: 'Repair', restore: 'Restore', rollback: 'Rollback'};
 const TREATMENTS = {keep: 'Kept', start: 'Started', restore: 'Restored', replace: 'Replaced', promote: 'Promoted'};
@@ -24,11 +25,10 @@ function reportCard(report) {
     phasesTable('Checks', 'Check', report.checks));
 }
 
-export async function recoveriesPage({root, cluster, api, parameters}) {
-  const {result: {reports, commands}, warnings: texts} = await api('recoveries');
+function drawRecoveries({root, cluster, parameters}, {result: {reports, commands}, warnings: texts}) {
   const check = h('.stack.tight', h('h3', 'Check the members and Kubernetes now'), command(commands.check));
   if (reports.length === 0) {
-    fill(root, headline(null, `The stores record no recovery of ${cluster}`, 'Each recovery and each check leaves a report here.'), warnings(texts), h('section.card', check));
+    fill(root, headline(null, texts.length > 0 ? `The recoveries of ${cluster} are unknown` : `The stores record no recovery of ${cluster}`, 'Each recovery and each check leaves a report here.'), warnings(texts), h('section.card', check));
     return;
   }
   const [last] = reports;
@@ -41,3 +41,5 @@ export async function recoveriesPage({root, cluster, api, parameters}) {
         h('a', {href: link(cluster, 'recoveries', {report: report.token})}, began(report)), action(report), outcome(report.passed), rto(report), rpo(report), report.by])),
       check));
 }
+
+export const recoveriesPage = (page) => keepPage(page, () => page.api('recoveries'), (loaded) => drawRecoveries(page, loaded));

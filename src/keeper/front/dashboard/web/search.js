@@ -1,21 +1,21 @@
 // Finds an object by its name, and leads to its history.
 import {badge, field, fill, h, headline, link, show, submitTo, table, warnings} from './dom.js';
 import {parseTime, timeText} from './format.js';
-import {timelinePicker} from './timeline-picker.js';
+import {keepAnswer} from './live.js';
+import {timelineOptions, timelinePicker} from './timeline-picker.js';
 
-export async function searchPage({root, cluster, api, parameters: {text = '', since = '', timeline}}) {
-  const {result: timelines} = await api('windows');
+function drawSearch({cluster, api, parameters: {text = '', since = '', timeline}}, root, timelines) {
   const name = field('Name', {name: 'text', type: 'search', value: text, required: true, placeholder: 'web, or: deployment web shop'});
   name.classList.add('broad');
   const list = h('section.card.stack', {'aria-label': 'Matches'});
   fill(root, headline(null, `Search in ${cluster}`, 'Objects and keys in the backups, also those that were deleted.'),
     h('form.card', {onsubmit: submitTo(cluster, 'search')}, h('.row.fields', name, field('Deleted since', {name: 'since', value: since, placeholder: '24h'}),
-      timelinePicker(timelines, timeline, 'Current'), h('button.primary', 'Search'))), list);
+      timelinePicker(timelineOptions(timelines), timeline, 'Current'), h('button.primary', 'Search'))), list);
   if (!text) {
     name.lastChild.focus();
     return;
   }
-  await show(list, async () => {
+  show(list, async () => {
     const {result: {matches, more}, warnings: texts, notes} = await api('search', {text, since, timeline});
     return [
       warnings(texts),
@@ -27,3 +27,5 @@ export async function searchPage({root, cluster, api, parameters: {text = '', si
     ];
   });
 }
+
+export const searchPage = (page) => keepAnswer(page, (root, timelines) => drawSearch(page, root, timelines));

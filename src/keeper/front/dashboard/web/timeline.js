@@ -1,9 +1,10 @@
 // The zoomable timeline: what can be restored, with changes and deletions per minute below it.
 import {barPlotter, chart, colour} from './charts.js';
 import {choice, fill, h, swatch} from './dom.js';
-import {DAY, HOUR, MINUTE, countText, parseTime, plural, timeText} from './format.js';
+import {DAY, HOUR, MINUTE, countText, isoTime, parseTime, plural, timeText} from './format.js';
 
 const BAR_PIXELS = 5;
+const DRAG_PIXELS = 5;
 const MARGIN = 0.02;
 const compact = new Intl.NumberFormat('en-US', {notation: 'compact'});
 
@@ -30,7 +31,7 @@ function laneMarks(data, [from, to], picked) {
   const mark = (classes, time, title) => time >= from && time <= to && h(classes, {title, style: {left: `${percent(time)}%`}});
   const band = (state, span, title) => {
     const [begin, end] = [Math.max(from, parseTime(span.from)), Math.min(to, parseTime(span.to))];
-    return begin <= end && h(`.band.${state}`, {title, style: {left: `${percent(begin)}%`, width: `${percent(end) - percent(begin)}%`}});
+    return begin <= end && h(`.band.${state}`, {title, 'data-from': begin, 'data-to': end, style: {left: `${percent(begin)}%`, width: `${percent(end) - percent(begin)}%`}});
   };
   return [
     band('none', {from: new Date(from).toISOString(), to: data.now}, 'No backups'),
@@ -46,14 +47,14 @@ function laneMarks(data, [from, to], picked) {
 }
 
 function legend(data) {
-  return h('.legend', swatch('continuous', 'Restorable'), swatch('gap', 'Gap'), swatch('tick', 'Snapshot'), swatch('drill', 'Drill'),
+  return [swatch('continuous', 'Restorable'), swatch('gap', 'Gap'), swatch('tick', 'Snapshot'), swatch('drill', 'Drill'),
     data.snapshots.some((one) => one.suspect) && swatch('tick.doubtful', 'Suspect snapshot'),
     data.drills.some((drill) => drill.result !== 'passed') && swatch('drill.failed', 'Failed drill'),
-    data.timelines.length > 1 && swatch('break', 'New timeline'));
+    data.timelines.length > 1 && swatch('break', 'New timeline')];
 }
 
 export class Timeline {
-  // `element` must be in the document. `onPick` gets the time that was clicked.
+  // `element` must be in the document. `onPick` gets the time that was clicked, as text.
   constructor(element, data, signal, onPick) {
     Object.assign(this, {data, signal, onPick, minutes: [], picked: NaN});
     this.now = parseTime(data.now);
@@ -64,19 +65,19 @@ export class Timeline {
     const initial = Math.min(spans.All, 7 * DAY);
     this.presets = choice('Time range', spans, initial, (span) => this.setView(...this.last(span)));
     const step = (text, label, shift, scale) => h('button', {type: 'button', 'aria-label': label, title: label, onclick: () => this.move(shift, scale)}, text);
-    this.lane = h('.lane', {role: 'img', 'aria-label': 'Restorable times; the table below lists them', onclick: (event) => {
-      const box = this.lane.getBoundingClientRect();
-      onPick(this.view[0] + ((event.clientX - box.left) / box.width) * (this.view[1] - this.view[0]));
-    }});
+    let pressedX;
+    this.lane = h('.lane', {role: 'img', 'aria-label': 'Restorable times; the table below lists them',
+      onmousedown: (event) => (pressedX = event.clientX), onclick: (event) => this.release(pressedX ?? event.clientX, event)});
     this.series = [
       {column: 1, noun: 'change', colour: 'bars', element: h('.chart.short', {role: 'img'})},
       {column: 2, noun: 'deletion', colour: 'bad-fill', element: h('.chart.short', {role: 'img'})},
     ];
+    this.legend = h('.legend');
     this.readout = h('p.readout.small.muted');
     fill(element,
       h('.row.spread', h('h2', 'What can be restored'), h('.row', this.presets,
         h('.segments', step('‹', 'Earlier', -0.5, 1), step('−', 'Zoom out', 0, 2), step('+', 'Zoom in', 0, 0.5), step('›', 'Later', 0.5, 1)))),
-      h('.stack.tight', legend(data), this.lane, h('h3', 'Changes per minute'), this.series[0].element,
+      h('.stack.tight', this.legend, this.lane, h('h3', 'Changes per minute'), this.series[0].element,
         h('h3', 'Deletions per minute, without pods, events and leases'), this.series[1].element, this.readout));
     this.view = this.last(initial);
     this.draw();
@@ -85,6 +86,24 @@ export class Timeline {
   // With a margin, so that what has just happened is not cut off at the edge.
   last(span) {
     return [this.now - span, this.now + span * MARGIN];
+  }
+
+  // A view that reaches the present goes on doing so.
+  setData(data) {
+    const passed = parseTime(data.now) - this.now;
+    if (this.view[1] >= this.now) this.view = this.view.map((time) => time + passed);
+    Object.assign(this, {data, now: this.now + passed});
+    this.draw();
+  }
+
+  // A press on the lane at `pressedX` has ended.
+  release(pressedX, {clientX, target}) {
+    const box = this.lane.getBoundingClientRect();
+    const [pressed, time] = [pressedX, clientX].map((x) => this.view[0] + ((x - box.left) / box.width) * (this.view[1] - this.view[0]));
+    if (Math.abs(clientX - pressedX) > DRAG_PIXELS) return this.setView(Math.min(pressed, time), Math.max(pressed, time));
+    // A short band is drawn wider than it is.
+    const [from, to] = [Number(target.dataset.from), Number(target.dataset.to)];
+    this.onPick(time < from || time > to ? new Date((from + to) / 2).toISOString() : isoTime(time));
   }
 
   setMinutes(minutes) {
@@ -113,6 +132,7 @@ export class Timeline {
   }
 
   draw() {
+    fill(this.legend, legend(this.data));
     fill(this.lane, laneMarks(this.data, this.view, this.picked));
     this.describe();
     for (const series of this.series) {
@@ -138,7 +158,7 @@ export class Timeline {
       interactionModel: {mousedown, willDestroyContextMyself},
       zoomCallback: (from, to) => this.setView(from, to),
       // A click on deletions chooses the start of their minute.
-      clickCallback: (event) => this.onPick((series.column === 2 && series.peaks.at(timeOf(event))?.at) || timeOf(event)),
+      clickCallback: (event) => this.onPick(isoTime((series.column === 2 && series.peaks.at(timeOf(event))?.at) || timeOf(event))),
       highlightCallback: (event) => this.describe(series, series.peaks.at(timeOf(event))),
       unhighlightCallback: () => this.describe(),
       underlayCallback: (context, area, graph) => {
