@@ -4,6 +4,7 @@
 
 #include <algorithm>
 #include <iterator>
+#include <utility>
 
 #include "base/status.h"
 #include "client/watch.h"
@@ -20,6 +21,8 @@ constexpr int64_t kPageKeys = 1000;
 // the operations.
 constexpr size_t kTxnBytesMax = (3 << 19) - 4096;
 constexpr size_t kOpOverheadBytes = 8;
+// The position is part of every transaction, so it must stay small.
+constexpr size_t kOwnRunsMax = 32;
 constexpr std::string_view kPositionName("\0engram-mirror/", 15);
 
 bool IsPositionKey(std::string_view key) {
@@ -56,13 +59,58 @@ absl::StatusOr<Scanned> Scan(client::Client& client, std::string_view prefix, in
   }
 }
 
+bool ParseOwnRevisions(std::string_view text, OwnRevisions* own) {
+  const std::vector<std::string> words = Split(text, ' ');
+  if (words.empty() || words.size() > 1 + kOwnRunsMax) return false;
+  const absl::StatusOr<uint64_t> cluster = ParseUint(words[0], 16);
+  if (!cluster.ok()) return false;
+  own->cluster_id = *cluster;
+  for (size_t i = 1; i < words.size(); ++i) {
+    const std::vector<std::string> ends = Split(words[i], '-');
+    if (ends.size() != 2) return false;
+    const OwnRevisions::Run run{.first = ParseInt(ends[0], 10).value_or(0),
+                                .last = ParseInt(ends[1], 10).value_or(0)};
+    if (run.first <= 0 || run.last < run.first) return false;
+    own->runs.push_back(run);
+  }
+  return true;
+}
+
 }  // namespace
 
+void OwnRevisions::Add(uint64_t of_cluster, int64_t revision) {
+  // The destination is another one, or was restored.
+  if (std::exchange(cluster_id, of_cluster) != of_cluster ||
+      (!runs.empty() && revision <= runs.back().last)) {
+    runs.clear();
+  }
+  if (!runs.empty() && runs.back().last == revision - 1) {
+    runs.back().last = revision;
+    return;
+  }
+  if (runs.size() == kOwnRunsMax)
+    runs.erase(std::ranges::min_element(runs, {}, [](Run run) { return run.last - run.first; }));
+  runs.push_back({.first = revision, .last = revision});
+}
+
+bool OwnRevisions::Has(int64_t revision) const {
+  return std::ranges::any_of(
+      runs, [revision](Run run) { return run.first <= revision && revision <= run.last; });
+}
+
 std::string FormatPosition(const MirrorPosition& position) {
-  return fmt::format("{:x} {} {}", position.cluster_id, position.revision, Quote(position.prefix));
+  std::string text = fmt::format("{:x} {} {}\n{:x}", position.cluster_id, position.revision,
+                                 Quote(position.prefix), position.written.cluster_id);
+  for (const OwnRevisions::Run& run : position.written.runs)
+    text += fmt::format(" {}-{}", run.first, run.last);
+  return text;
 }
 
 bool ParsePosition(std::string_view text, MirrorPosition* position) {
+  if (const size_t end = text.find('\n'); end != std::string_view::npos) {
+    if (!ParseOwnRevisions(text.substr(end + 1), &position->written)) return false;
+    text = text.substr(0, end);
+  }
   const size_t first = text.find(' ');
   const size_t second = first == std::string_view::npos ? first : text.find(' ', first + 1);
   if (second == std::string_view::npos) return false;
@@ -92,16 +140,21 @@ absl::StatusOr<MirrorPosition> Mirror::ReadPosition() {
                             "key {} of the destination holds no mirror position: {}",
                             Quote(PositionKey()), Quote(response.kvs(0).value()));
   }
+  // The transaction that stored the position could not name its own revision.
+  if (response.kvs_size() > 0)
+    position.written.Add(response.header().cluster_id(), response.kvs(0).mod_revision());
   return position;
 }
 
-absl::Status Mirror::Run(const std::function<void()>& on_no_position) {
+absl::Status Mirror::Run(const std::function<void(std::string_view)>& warn) {
   int64_t revision = options_.start_revision - 1;
   if (options_.start_revision <= 0) {
     absl::StatusOr<MirrorPosition> read = ReadPosition();
     if (read.status().code() == absl::StatusCode::kPermissionDenied) {
       keeps_position_ = false;
-      on_no_position();
+      warn(
+          "the destination does not permit to keep the mirror's position; a restart will copy "
+          "everything again");
       read = MirrorPosition();
     }
     ASSIGN_OR_RETURN(const MirrorPosition position, std::move(read));
@@ -113,20 +166,30 @@ absl::Status Mirror::Run(const std::function<void()>& on_no_position) {
     const bool known = position.revision > 0;
     const bool same = position.cluster_id == cluster_id_ && position.prefix == options_.prefix &&
                       position.revision <= source.header().revision();
-    revision = known && same ? position.revision : 0;
-    if (revision == 0) {
-      ASSIGN_OR_RETURN(revision, CopyAll(/*reconcile=*/false));
+    if (known && same) {
+      revision = position.revision;
+      written_ = position.written;
+    } else {
+      ASSIGN_OR_RETURN(revision, CopyAll());
+      RETURN_IF_ERROR(Commit({}, revision));
     }
   }
   for (;;) {
     bool compacted = false;
     RETURN_IF_ERROR(Follow(revision + 1, &compacted));
     if (!compacted) return absl::InternalError("the watch of the source has ended");
-    ASSIGN_OR_RETURN(revision, CopyAll(/*reconcile=*/true));
+    ASSIGN_OR_RETURN(revision, CopyAll());
+    ASSIGN_OR_RETURN(const int64_t kept, DeleteSurplus(revision));
+    RETURN_IF_ERROR(Commit({}, revision));
+    if (kept == 0) continue;
+    warn(fmt::format(
+        "the source has compacted changes that were not mirrored yet. The destination keeps {} "
+        "keys that the source lacks, because the mirror has no record of writing them",
+        kept));
   }
 }
 
-absl::StatusOr<int64_t> Mirror::CopyAll(bool reconcile) {
+absl::StatusOr<int64_t> Mirror::CopyAll() {
   ASSIGN_OR_RETURN(const Scanned scanned,
                    Scan(source_, options_.prefix, 0, false, [this](const pb::RangeResponse& page) {
                      std::vector<pb::RequestOp> ops;
@@ -139,14 +202,11 @@ absl::StatusOr<int64_t> Mirror::CopyAll(bool reconcile) {
                      return Commit(std::move(ops), 0);
                    }));
   cluster_id_ = scanned.cluster_id;
-  if (reconcile) RETURN_IF_ERROR(DeleteSurplus(scanned.revision));
-  RETURN_IF_ERROR(Commit({}, scanned.revision));
   return scanned.revision;
 }
 
-// Walks both sides in key order and deletes the destination's keys that the source lacks at
-// `revision`.
-absl::Status Mirror::DeleteSurplus(int64_t revision) {
+// Walks both sides in key order.
+absl::StatusOr<int64_t> Mirror::DeleteSurplus(int64_t revision) {
   std::vector<std::string> wanted;
   RETURN_IF_ERROR(
       Scan(source_, options_.prefix, revision, true, [&](const pb::RangeResponse& page) {
@@ -156,7 +216,8 @@ absl::Status Mirror::DeleteSurplus(int64_t revision) {
         }
         return absl::OkStatus();
       }).status());
-  std::vector<pb::RequestOp> ops;
+  std::vector<std::pair<std::string, int64_t>> own;
+  int64_t kept = 0;
   size_t next = 0;
   RETURN_IF_ERROR(
       Scan(destination_, options_.destination_prefix, 0, true, [&](const pb::RangeResponse& page) {
@@ -164,11 +225,29 @@ absl::Status Mirror::DeleteSurplus(int64_t revision) {
           while (next < wanted.size() && wanted[next] < kv.key()) ++next;
           if (next < wanted.size() && wanted[next] == kv.key()) continue;
           if (IsPositionKey(kv.key())) continue;
-          ops.emplace_back().mutable_request_delete_range()->set_key(kv.key());
+          if (written_.Has(kv.mod_revision())) {
+            own.emplace_back(kv.key(), kv.mod_revision());
+          } else {
+            ++kept;
+          }
         }
         return absl::OkStatus();
       }).status());
-  return Commit(std::move(ops), 0);
+  for (const auto& [key, mod_revision] : own)
+    RETURN_IF_ERROR(DeleteUnlessChanged(key, mod_revision));
+  return kept;
+}
+
+absl::Status Mirror::DeleteUnlessChanged(const std::string& key, int64_t mod_revision) {
+  pb::TxnRequest request;
+  pb::Compare& unchanged = *request.add_compare();
+  unchanged.set_key(key);
+  unchanged.set_target(pb::Compare::MOD);
+  unchanged.set_mod_revision(mod_revision);
+  request.add_success()->mutable_request_delete_range()->set_key(key);
+  ASSIGN_OR_RETURN(const pb::TxnResponse response, destination_.Call(client::kTxn, request));
+  if (response.succeeded()) ++mirrored_;
+  return absl::OkStatus();
 }
 
 absl::Status Mirror::Follow(int64_t from_revision, bool* compacted) {
@@ -217,7 +296,7 @@ absl::Status Mirror::Commit(std::vector<pb::RequestOp> ops, int64_t revision) {
     pb::PutRequest& put = *ops.emplace_back().mutable_request_put();
     put.set_key(PositionKey());
     put.set_value(FormatPosition(
-        {.cluster_id = cluster_id_, .revision = revision, .prefix = options_.prefix}));
+        {.cluster_id = cluster_id_, .revision = revision, .prefix = options_.prefix, .written = written_}));
   }
   for (auto op = ops.begin(); op != ops.end();) {
     pb::TxnRequest request;
@@ -229,7 +308,10 @@ absl::Status Mirror::Commit(std::vector<pb::RequestOp> ops, int64_t revision) {
       *request.add_success() = std::move(*op);
       ++op;
     } while (++count < options_.txn_ops_max && op != ops.end());
-    RETURN_IF_ERROR(destination_.Call(client::kTxn, request).status());
+    ASSIGN_OR_RETURN(const pb::TxnResponse response, destination_.Call(client::kTxn, request));
+    // Without a put, it may have changed nothing, and the revision is then somebody else's.
+    if (std::ranges::any_of(request.success(), &pb::RequestOp::has_request_put))
+      written_.Add(response.header().cluster_id(), response.header().revision());
   }
   mirrored_ += changes;
   return absl::OkStatus();

@@ -3,11 +3,12 @@
 // How far it came is kept in the destination, in one key written in the same transaction as the
 // changes: so a restart goes on where the destination left off, deletes included, and no change is
 // applied twice or lost. The key is "\0engram-mirror/" and the destination prefix; its value is
-// "<source cluster id in hex> <revision> <source prefix quoted>". When the source has compacted
-// that revision away, the mirror compares both sides instead and also deletes what is gone at the
-// source. Position keys of the source are not mirrored. Where the destination's permissions do not
-// reach the position key, the mirror works without it: each start copies everything and deletes
-// nothing.
+// "<source cluster id in hex> <revision> <source prefix quoted>", and on a second line the
+// destination's cluster id and the revisions there that the mirror wrote, as in "a1 2-9 11-11".
+// When the source has compacted the position away, the mirror copies everything, and deletes those
+// keys that the source lacks and that have one of these revisions. Position keys of the source are
+// not mirrored. Where the destination's permissions do not reach the position key, the mirror works
+// without it: each start copies everything and deletes nothing.
 #pragma once
 
 #include <atomic>
@@ -38,10 +39,25 @@ struct MirrorOptions {
   uint64_t txn_ops_max = 128;
 };
 
+// Revisions of the destination that the mirror wrote. Its size is bounded, so it forgets the
+// shortest runs if others write in between; it never holds a revision of theirs.
+struct OwnRevisions {
+  struct Run {
+    int64_t first = 0;
+    int64_t last = 0;
+  };
+  uint64_t cluster_id = 0;
+  std::vector<Run> runs = {};
+
+  void Add(uint64_t of_cluster, int64_t revision);
+  bool Has(int64_t revision) const;
+};
+
 struct MirrorPosition {
   uint64_t cluster_id = 0;
   int64_t revision = 0;
   std::string prefix;
+  OwnRevisions written = {};
 };
 std::string FormatPosition(const MirrorPosition& position);
 // False when the text is no position.
@@ -53,17 +69,19 @@ class Mirror {
   Mirror(client::Client& source, client::Client& destination, MirrorOptions options)
       : source_(source), destination_(destination), options_(std::move(options)) {}
 
-  // Returns only on failure. `on_no_position` is called when the position cannot be kept.
-  absl::Status Run(const std::function<void()>& on_no_position);
+  // Returns only on failure. `warn` is told where the mirror falls short of an exact copy.
+  absl::Status Run(const std::function<void(std::string_view)>& warn);
   // Keys written or deleted so far; any thread.
   int64_t mirrored() const { return mirrored_; }
 
  private:
   absl::StatusOr<MirrorPosition> ReadPosition();
-  // Copies the whole prefix as of one revision, which is returned. `reconcile`: also deletes what
-  // the source does not have.
-  absl::StatusOr<int64_t> CopyAll(bool reconcile);
-  absl::Status DeleteSurplus(int64_t revision);
+  // Copies the whole prefix as of one revision, which is returned. Records no position.
+  absl::StatusOr<int64_t> CopyAll();
+  // Deletes the mirror's own keys that the source lacks at `revision`. Returns how many other keys
+  // it lacks.
+  absl::StatusOr<int64_t> DeleteSurplus(int64_t revision);
+  absl::Status DeleteUnlessChanged(const std::string& key, int64_t mod_revision);
   absl::Status Follow(int64_t from_revision, bool* compacted);
   absl::Status Apply(const pb::WatchResponse& response);
   // Applies operations in transactions of at most txn_ops_max and of a size servers take; the last
@@ -76,6 +94,7 @@ class Mirror {
   client::Client& destination_;
   const MirrorOptions options_;
   uint64_t cluster_id_ = 0;
+  OwnRevisions written_;
   bool keeps_position_ = true;
   std::atomic<int64_t> mirrored_{0};
 };

@@ -120,10 +120,8 @@ int RunMirror(const Invocation& invocation) {
   if (const int code = Connect(&source); code != 0) return code;
   Mirror mirror(*source.client, *destination.client, std::move(options));
   const Reporter reporter(mirror);
-  return FailCall(mirror.Run([] {
-    LogLine("warn",
-            "\"caller\":\"engramctl/mirror_command.cc\",\"msg\":\"the destination does not "
-            "permit to keep the mirror's position; a restart will copy everything again\"");
+  return FailCall(mirror.Run([](std::string_view warning) {
+    LogLine("warn", "\"caller\":\"engramctl/mirror_command.cc\",\"msg\":" + JsonString(warning));
   }));
 }
 
