@@ -1,4 +1,5 @@
 """Autopilot's hash checks stop only a member that a majority contradicts, and raise no alarm."""
+import os
 import subprocess
 from collections.abc import Callable
 from pathlib import Path
@@ -90,15 +91,34 @@ def test_without_a_majority_both_serve_until_the_third_decides(cluster: Cluster,
     cluster.check_equal()
 
 
-@pytest.mark.slow
-def test_a_member_starts_beside_one_peer_that_differs(cluster: Cluster) -> None:
-    right, wrong, absent = fill(cluster.start_new(3))
+@pytest.mark.parametrize("gates", ["InitialCorruptCheck=true,CompactHashCheck=true", pytest.param("", marks=pytest.mark.slow)])
+def test_a_member_that_starts_in_a_dispute_votes_but_serves_no_clients(cluster: Cluster, gates: str) -> None:
+    right, wrong, absent = fill(cluster.start_new(3, args=["--engram-autopilot=false"]))
     change_a_value(wrong)
     wrong.start()
     absent.stop()
-    right.args = CHECKS
-    assert disputed(right.restart()) == {right.name, wrong.name}
-    right.put("goes", "on")
+    right.stop()
+    right.args, right.env = CHECKS, {**os.environ, "ETCD_FEATURE_GATES": gates}
+    right.start(wait=False)
+    wait_for("its verdict", lambda: right.says("not serving clients: a peer has other data") or right.try_status() or right.died())
+    assert not right.try_status()
+    wait_for("a write, which needs its vote", lambda: wrong.try_put("goes", "on"))
+    absent.start()
+    assert right.await_ready().get("k3")["kvs"][0]["value"] == b64("precious-3")
+
+
+def test_the_gate_raises_the_alarm_only_without_a_majority(cluster: Cluster) -> None:
+    fill(cluster.start_new(3, args=[*CHECKS, "--feature-gates=CompactHashCheck=true"]))
+    leader, (victim, absent) = cluster.leader(), cluster.followers()
+    change_while_it_runs(victim)
+    put_and_compact(leader, "other")
+    wait_for("the repair", lambda: victim.output().count("ready to serve client requests") == 2)
+    assert not any(node.says("CORRUPT") for node in cluster.nodes)
+
+    absent.stop()
+    change_while_it_runs(victim)
+    leader.ok("/v3/kv/compaction", {"revision": leader.put("other", "v")["header"]["revision"]})
+    wait_for("the alarm", lambda: alarms(leader))
 
 
 def start_together(nodes: list[Node]) -> None:
@@ -130,7 +150,9 @@ def cause_dispute(cluster: Cluster) -> tuple[Node, Node, Node]:
 def test_a_copy_of_a_disputed_db_gets_no_vote_by_a_restart(cluster: Cluster) -> None:
     _, right, third = start_dispute(cluster)
     assert third.start().get("k3")["kvs"][0]["value"] == b64("precious-X")
-    assert third.restart().status().get("errors") == ["engram: disputed"]
+    third.stop()
+    third.start(wait=False)
+    wait_for("its verdict", lambda: third.says("not serving clients: a peer has other data"))
     assert right.get("k3")["kvs"][0]["value"] == b64("precious-3") and not right.says("closing etcd server")
 
 
@@ -155,7 +177,7 @@ def test_a_member_that_its_wal_proves_wrong_is_repaired_by_its_opponent(cluster:
 
 
 @pytest.mark.slow
-def test_disputed_members_restart_beside_one_that_needs_a_snapshot(cluster: Cluster, tmp_path: Path) -> None:
+def test_disputed_members_that_all_restart_serve_once_the_wrong_db_is_gone(cluster: Cluster, tmp_path: Path) -> None:
     nodes = fill(cluster.start_new(3, args=[*CHECKS, "--snapshot-count=20", "--snapshot-catchup-entries=5"]))
     # After a restore, no WAL tells which value is right.
     subprocess.run([f"{BIN}/engramctl", f"--endpoints={nodes[0].url}", "snapshot", "save", tmp_path / "db"], check=True)
@@ -164,11 +186,19 @@ def test_disputed_members_restart_beside_one_that_needs_a_snapshot(cluster: Clus
         subprocess.run([f"{BIN}/engramutl", "snapshot", "restore", tmp_path / "db", f"--data-dir={node.data_dir}", f"--name={node.name}",
                         f"--initial-cluster={node.cluster}", f"--initial-advertise-peer-urls={node.peer_url}"], check=True)
     start_together(nodes)
-    cause_dispute(cluster)
+    wrong, right, third = cause_dispute(cluster)
     cluster.kill_all()
+    for node in nodes:
+        node.start(wait=False)
+    for node in (right, wrong):
+        wait_for("its verdict", lambda node=node: node.says("not serving clients: a peer has other data"))
+    assert not any(node.try_status() for node in nodes)
+
+    cluster.kill_all()
+    for node in (wrong, third):
+        node.db.unlink()
     start_together(nodes)
-    assert {node.get("k3")["kvs"][0]["value"] for node in nodes} == {b64("precious-3"), b64("precious-X")}
-    wait_for("the dispute", lambda: all(node.status().get("errors") == ["engram: disputed"] for node in nodes))
+    assert {node.get("k3")["kvs"][0]["value"] for node in nodes} == {b64("precious-3")}
 
 
 def test_members_that_joined_by_snapshot_get_their_votes_without_a_restart(cluster: Cluster) -> None:

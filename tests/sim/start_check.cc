@@ -108,7 +108,7 @@ api::PeerHash StartCheck::AskPeer(const cluster::Member& peer, int64_t revision)
 void StartCheck::Decide(bool out_of_time) {
   if (out_of_time) ExaminePeersBehind();
   round_.compare_without_keys = out_of_time;
-  switch (machine_.has_autopilot ? api::DecideAllowingDispute(round_, out_of_time, wal_checked_)
+  switch (machine_.has_autopilot ? api::DecideUnderAutopilot(round_, out_of_time)
                                  : api::DecideAtStart(round_, out_of_time)) {
     case api::StartDecision::kServe:
       member_.trust().Confirm(applied_);

@@ -144,10 +144,8 @@ struct Config {
   bool autopilot = false;
   std::string autopilot_credentials_file;
   std::string cluster_record;
-  bool has_shipped_gates = false;  // from engram.env, whose checks are autopilot's
-  // The check is on only because autopilot is, so a difference stops nobody but a minority.
-  bool autopilot_checks_start = false;
-  bool autopilot_checks_compactions = false;
+  // CompactHashCheck is on by the operator's word, not only by autopilot's.
+  bool asks_for_compaction_check = false;
   base::Duration scrub_interval = std::chrono::hours(24);
   bool salvage_db = false;
   // Limits that etcd does not have.

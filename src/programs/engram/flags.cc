@@ -585,8 +585,6 @@ absl::Status ApplyEnvironment(const std::vector<std::string>& environment, Confi
                               base::GoQuote(value), name, base::Message(set));
     }
     config->given[std::string(flag->name)] = true;
-    config->has_shipped_gates |=
-        entry == "ETCD_FEATURE_GATES=InitialCorruptCheck=true,CompactHashCheck=true";
     LOG_INFO("recognized and used environment variable", {"variable-name", name},
              {"variable-value", ShownValue(flag->name, value)});
   }

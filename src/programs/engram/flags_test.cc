@@ -47,15 +47,16 @@ TEST(Autopilot, TurnsOnWhatIsNotGiven) {
               testing::ElementsAre(true, false, false, true, false));
 }
 
-TEST(Autopilot, RaisesTheAlarmOnlyForAGateThatTheOperatorSet) {
+TEST(Autopilot, RaisesTheAlarmOnlyForAGateThatIsGiven) {
   const auto raises = [](const std::string& gates) {
     Config c;
     EXPECT_OK(ApplyEnvironment({"ETCD_ENGRAM_AUTOPILOT=true", "ETCD_FEATURE_GATES=" + gates}, &c));
     EXPECT_OK(DeriveDefaults(&c));
-    return !c.autopilot_checks_compactions;
+    return c.asks_for_compaction_check;
   };
   EXPECT_FALSE(raises(""));
-  EXPECT_FALSE(raises("InitialCorruptCheck=true,CompactHashCheck=true"));  // engram.env
+  EXPECT_FALSE(raises("InitialCorruptCheck=true"));
+  EXPECT_TRUE(raises("InitialCorruptCheck=true,CompactHashCheck=true"));
   EXPECT_TRUE(raises("CompactHashCheck=true"));
 }
 

@@ -76,8 +76,8 @@ api::CorruptionCheckOptions CorruptionCheckOptionsOf(const Config& config,
           .compaction_period = IsEnabled(gates, "CompactHashCheck") ? config.compact_hash_check_time
                                                                     : base::Duration{},
           .auto_repair = config.auto_repair,
-          .disputes_at_start = config.autopilot_checks_start,
-          .disputes_compactions = config.autopilot_checks_compactions};
+          .autopilot = config.autopilot,
+          .alarms_on_tie = config.asks_for_compaction_check};
 }
 
 bool HasCorruptionChecks(const Config& config, const std::vector<FeatureGate>& gates) {

@@ -159,10 +159,8 @@ absl::Status DeriveDefaults(Config* c) {
     if (!c->IsGiven("engram-quota-counts-live-pages")) c->quota_counts_live_pages = true;
     if (!c->IsGiven("engram-auto-disarm-nospace")) c->auto_disarm_no_space = true;
     if (!c->IsGiven("engram-auto-repair")) c->auto_repair = true;
-    ASSIGN_OR_RETURN(const auto asked,
-                     ResolveFeatureGates(c->has_shipped_gates ? "" : c->feature_gates));
-    c->autopilot_checks_start = !IsEnabled(asked, "InitialCorruptCheck");
-    c->autopilot_checks_compactions = !IsEnabled(asked, "CompactHashCheck");
+    ASSIGN_OR_RETURN(const auto asked, ResolveFeatureGates(c->feature_gates));
+    c->asks_for_compaction_check = IsEnabled(asked, "CompactHashCheck");
     // The last setting of a gate counts.
     c->feature_gates.insert(0, "InitialCorruptCheck=true,CompactHashCheck=true,");
   }

@@ -107,7 +107,7 @@ void CorruptionChecker::Run() {
       store_due = NextCheckAt(clock_.Monotonic(), options_.period);
     }
     if (clock_.Monotonic() >= compactions_due) {
-      if (member_.is_leader() || options_.disputes_compactions) CheckCompactions();
+      if (member_.is_leader() || options_.autopilot) CheckCompactions();
       compactions_due = NextCheckAt(clock_.Monotonic(), options_.compaction_period);
     }
   }
@@ -231,7 +231,7 @@ void CorruptionChecker::ConfirmDb() {
     return;
   }
   const HashRound round = hashes_.AskPeers(*local, /*with_read=*/true);
-  if (options_.disputes_compactions) NoteDispute(round);
+  if (options_.autopilot) NoteDispute(round);
   if (DecideAtStart(round, /*out_of_time=*/false) == StartDecision::kServe) {
     LOG_INFO("a majority has confirmed this member's data");
     return member_.trust().Confirm(applied);
@@ -255,13 +255,11 @@ absl::StatusOr<bool> CorruptionChecker::CompareWithMajority() {
     if (stop_.is_set()) return member::StoppedError();
     // A member that has lost its keys must not serve, and the peers' compactions have had time.
     round.compare_without_keys = out_of_time;
-    const StartDecision decision = options_.disputes_at_start
-                                       ? DecideAllowingDispute(round, out_of_time, wal_checked)
-                                       : DecideAtStart(round, out_of_time);
-    const bool serves =
-        decision == StartDecision::kServe || decision == StartDecision::kServeUnverified;
-    if (serves && (options_.disputes_at_start || options_.disputes_compactions)) NoteDispute(round);
-    if (decision != StartDecision::kAskAgain || out_of_time) LogPeerHashes(round);
+    const StartDecision decision = options_.autopilot ? DecideUnderAutopilot(round, out_of_time)
+                                                      : DecideAtStart(round, out_of_time);
+    const bool has_result = decision != StartDecision::kAskAgain || out_of_time;
+    if (options_.autopilot && has_result && decision != StartDecision::kRefuse) NoteDispute(round);
+    if (has_result) LogPeerHashes(round);
 
     switch (decision) {
       case StartDecision::kServe:
@@ -321,7 +319,7 @@ void CorruptionChecker::CheckCompactions() {
     if (local.hash_revision <= checked_compaction_ || stop_.is_set()) break;
     ++checked;
     const HashRound round = hashes_.AskPeers(local, /*with_read=*/false);
-    if (options_.disputes_compactions && !CorruptMembers(round).empty()) {
+    if (options_.autopilot && !CorruptMembers(round).empty()) {
       // What differed may have gone with the compaction.
       if (JudgeOwnData()) checked_compaction_ = local.hash_revision;
       break;
@@ -361,6 +359,8 @@ bool CorruptionChecker::JudgeOwnData() {
     return true;
   }
   NoteDispute(round);
+  if (options_.alarms_on_tie && dispute_.own && !CorruptMembers(round).empty())
+    RaiseAlarm(kUnidentifiedMember);
   return !dispute_.peers.empty() || CountPeers(round, PeerAgreement::kSame) == round.peers.size();
 }
 
@@ -376,7 +376,7 @@ void CorruptionChecker::NoteDispute(const HashRound& round) {
     return;
   }
   LogPeerHashes(round);
-  LOG_ERROR(dispute_.own ? "members hold different data and no majority agrees; all go on serving"
+  LOG_ERROR(dispute_.own ? "members hold different data and no majority agrees"
                          : "a member's data differs from the majority's; it serves until it is "
                            "repaired or replaced",
             {"hint", fmt::format("start all members and run 'engramctl cluster status'; {}",

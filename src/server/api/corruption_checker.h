@@ -31,10 +31,11 @@ struct CorruptionCheckOptions {
   // The member repairs itself at start. It exits when a CORRUPT alarm names it and its peers
   // confirm that, and clears its alarm once it passes the check at start.
   bool auto_repair = false;
-  // Without a majority, a starting member that differs from a peer serves as disputed.
-  bool disputes_at_start = false;
-  // Followers compare compactions too, and a difference raises no alarm.
-  bool disputes_compactions = false;
+  // Followers compare compactions too, and a difference raises no alarm. A starting member that no
+  // majority agrees with or outvotes stays up, and votes.
+  bool autopilot = false;
+  // With autopilot: a difference that no majority can settle raises the alarm all the same.
+  bool alarms_on_tie = false;
   // Called when a member that serves turns out to be wrong.
   std::function<void(const absl::Status&)> exit = nullptr;
 };

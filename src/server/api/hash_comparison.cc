@@ -217,10 +217,9 @@ StartDecision DecideAtStart(HashRound round, bool out_of_time) {
   return StartDecision::kServeUnverified;
 }
 
-StartDecision DecideAllowingDispute(const HashRound& round, bool out_of_time, bool wal_checked) {
+StartDecision DecideUnderAutopilot(const HashRound& round, bool out_of_time) {
   const StartDecision decision = DecideAtStart(round, out_of_time);
-  if (decision == StartDecision::kServe || !IsTie(round)) return decision;
-  return out_of_time && wal_checked ? StartDecision::kServeUnverified : StartDecision::kAskAgain;
+  return decision != StartDecision::kServe && IsTie(round) ? StartDecision::kAskAgain : decision;
 }
 
 member::DbStanding ParsePeerStanding(std::string_view body) {

@@ -84,9 +84,9 @@ enum class StartDecision {
 // For a member that does not serve yet. `out_of_time`: the peers have had long enough to respond.
 // A member is never refused on the word of one db that may be wrong itself.
 StartDecision DecideAtStart(HashRound round, bool out_of_time);
-// Autopilot's variant. Where members differ and no majority can form, the member serves, as etcd
-// would. `wal_checked`: its own WAL was asked, and does not contradict its db.
-StartDecision DecideAllowingDispute(const HashRound& round, bool out_of_time, bool wal_checked);
+// Autopilot's variant. Where members differ and no majority can form, the member is not refused:
+// the quorum needs its vote. It serves no clients either.
+StartDecision DecideUnderAutopilot(const HashRound& round, bool out_of_time);
 
 // A response of a peer's /members/hashkv to a request for `revision`.
 absl::StatusOr<mvcc::HashKv> ParsePeerHash(int http_status, std::string_view body,

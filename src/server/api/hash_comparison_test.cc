@@ -50,14 +50,13 @@ TEST(HashComparison, ADisputeLastsUntilTheHashesAgree) {
   EXPECT_EQ(DisputeAfter(tie, RoundWith({})), Dispute());  // the peer was removed
 }
 
-TEST(HashComparison, UnderAutopilotATieServesOnlyWhenNobodyCanBreakIt) {
+TEST(HashComparison, UnderAutopilotATieNeitherServesNorEnds) {
   const HashRound tie = RoundWith({OtherHash(2), PeerDown()});
-  EXPECT_EQ(DecideAllowingDispute(tie, true, true), StartDecision::kServeUnverified);
-  EXPECT_EQ(DecideAllowingDispute(tie, /*out_of_time=*/false, true), StartDecision::kAskAgain);
-  EXPECT_EQ(DecideAllowingDispute(tie, true, /*wal_checked=*/false), StartDecision::kAskAgain);
-  EXPECT_EQ(DecideAllowingDispute(RoundWith({OtherHash(2), OtherHash(2)}), true, true),
+  EXPECT_EQ(DecideUnderAutopilot(tie, /*out_of_time=*/true), StartDecision::kAskAgain);
+  EXPECT_EQ(DecideUnderAutopilot(tie, /*out_of_time=*/false), StartDecision::kAskAgain);
+  EXPECT_EQ(DecideUnderAutopilot(RoundWith({OtherHash(2), OtherHash(2)}), true),
             StartDecision::kRefuse);
-  EXPECT_EQ(DecideAllowingDispute(RoundWith({OtherHash(2), kLocalHash}), false, false),
+  EXPECT_EQ(DecideUnderAutopilot(RoundWith({OtherHash(2), kLocalHash}), false),
             StartDecision::kServe);
 }
 
@@ -310,12 +309,12 @@ TEST(HashComparison, AStartWeighsEachPeerByItsState) {
       {{}, kServe, kServe, kServe},
       {{learner, down, down}, kAskAgain, kServeUnverified, kServeUnverified},
       {{copy, behind}, kAskAgain, kServeUnverified, kServeUnverified},
-      {{copy, other}, kAskAgain, kRefuse, kServeUnverified},
+      {{copy, other}, kAskAgain, kRefuse, kAskAgain},
       {{other, behind}, kAskAgain, kRefuse, kRefuse},
-      {{other, stalled}, kAskAgain, kRefuse, kServeUnverified},
-      {{other, awaiting}, kAskAgain, kRefuse, kServeUnverified},
+      {{other, stalled}, kAskAgain, kRefuse, kAskAgain},
+      {{other, awaiting}, kAskAgain, kRefuse, kAskAgain},
       {{other, diverged}, kRefuse, kRefuse, kRefuse},
-      {{other, other, same, down}, kAskAgain, kRefuse, kServeUnverified},
+      {{other, other, same, down}, kAskAgain, kRefuse, kAskAgain},
       {{awaiting, down}, kAskAgain, kServeUnverified, kServeUnverified},
       {{stalled, down, down, down}, kAskAgain, kAskAgain, kAskAgain},
       {{behind, awaiting, down, down}, kAskAgain, kAskAgain, kAskAgain},
@@ -331,7 +330,7 @@ TEST(HashComparison, AStartWeighsEachPeerByItsState) {
     for (PeerHash& peer : round.peers) peer.id = ++id;
     EXPECT_EQ(DecideAtStart(round, false), c.at_once);
     EXPECT_EQ(DecideAtStart(round, true), c.out_of_time);
-    EXPECT_EQ(DecideAllowingDispute(round, true, true), c.under_autopilot);
+    EXPECT_EQ(DecideUnderAutopilot(round, true), c.under_autopilot);
   }
 }
 
