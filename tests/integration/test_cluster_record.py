@@ -59,6 +59,33 @@ def test_a_wiped_majority_founds_nothing(cluster: Cluster, tmp_path: Path, then:
     assert all(("count" in node.await_ready().get("kept")) == (then == "restore") for node in records)
 
 
+@pytest.mark.parametrize("autopilot", ["true", "false"])
+def test_a_lone_member_that_lost_its_data_serves_no_empty_store(cluster: Cluster, tmp_path: Path, autopilot: str) -> None:
+    node, record = recorded(cluster, "m1", f"--engram-autopilot={autopilot}")
+    cluster.start_new().leader().put("kept", "v")
+    snapshot = save(node, tmp_path / "snapshot.db")
+    node.wipe()
+    node.start(wait=False)
+    wait_for("its end", lambda: node.died() or node.try_status())
+    assert node.process.poll() == 1 and not Path(node.data_dir).exists()
+    assert node.says("engramutl snapshot restore") and node.says(f"delete {record}")
+    restore(node, snapshot)
+    assert "count" in node.start().get("kept")
+
+    node.wipe()
+    record.unlink()
+    assert "count" not in node.start().get("kept")
+
+
+def test_a_deleted_record_is_written_again(cluster: Cluster) -> None:
+    _, record = recorded(cluster, "m1")
+    cluster.start_new()
+    text = record.read_text()
+    record.unlink()
+    wait_for("the record", record.exists)
+    assert record.read_text() == text
+
+
 def test_a_record_that_cannot_be_written_is_only_an_alert(member: Node, tmp_path: Path) -> None:
     path = tmp_path / "ca.key"
     path.write_text("precious")

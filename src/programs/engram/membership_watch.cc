@@ -3,7 +3,6 @@
 #include <fmt/format.h>
 
 #include <algorithm>
-#include <optional>
 #include <string>
 #include <utility>
 
@@ -14,8 +13,6 @@ namespace engram {
 namespace {
 
 constexpr base::Duration kMembershipInterval = std::chrono::seconds(1);
-// While the record names no peer, it protects nothing.
-constexpr base::Duration kFirstPeerInterval = std::chrono::milliseconds(50);
 
 // Returns whether the trouble has just begun.
 bool SetTrouble(prometheus::Gauge& gauge, bool troubled) {
@@ -30,25 +27,19 @@ struct MembershipWatch {
   prometheus::Gauge& write_fails;
   prometheus::Gauge& other_peer_url;
   prometheus::Gauge& lacks_peers;
-  std::optional<replace::ClusterRecord> written = std::nullopt;
   cluster::Membership::ViewPtr compared = nullptr;
 
-  // Returns when to call it again.
-  base::Duration UpdateRecord() {
+  void UpdateRecord() {
     const member::MemberOptions& options = watched.options();
-    if (options.cluster_record.empty()) return kMembershipInterval;
+    if (options.cluster_record.empty()) return;
     const replace::ClusterRecord record = replace::ClusterRecordOf(
         options.name, watched.cluster_id(), watched.id(), *watched.membership());
-    const absl::Status status =
-        record == written ? absl::OkStatus() : replace::WriteClusterRecord(options, record);
+    const absl::Status status = replace::WriteClusterRecord(options, record);
     if (SetTrouble(write_fails, !status.ok())) {
       LOG_ERROR(
           "cannot write the cluster record; if this member is wiped, it may found an empty cluster",
           {"path", options.cluster_record}, {"error", status});
     }
-    if (!status.ok()) return kMembershipInterval;
-    written = record;
-    return record.peer_urls.empty() ? kFirstPeerInterval : kMembershipInterval;
   }
 
   // May wait for the resolver.
@@ -94,9 +85,9 @@ std::unique_ptr<Repeating> WatchMembership(const Config& config, const member::M
                         .lacks_peers = contradicts("initial-cluster")};
   watch.UpdateRecord();
   return std::make_unique<Repeating>(base::Duration{}, [state = std::move(watch)]() mutable {
-    const base::Duration pause = state.UpdateRecord();
+    state.UpdateRecord();
     state.CompareFlags();
-    return pause;
+    return kMembershipInterval;
   });
 }
 

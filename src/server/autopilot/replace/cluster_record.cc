@@ -65,15 +65,16 @@ std::optional<ClusterRecord> DecodeClusterRecord(std::string_view text) {
 }
 
 absl::Status WriteClusterRecord(const member::MemberOptions& options, const ClusterRecord& record) {
+  const std::string text = EncodeClusterRecord(record);
   const absl::StatusOr<std::string> old = ReadRecordFile(options);
+  if (old.ok() && *old == text) return absl::OkStatus();
   if (!absl::IsNotFound(old.status())) {
     RETURN_IF_ERROR(old.status());
     if (!old->starts_with(kRecordMagic))
       return absl::FailedPreconditionError(
           "the file is no cluster record; delete it, or name another");
   }
-  return base::WriteFileAtomically(*options.files, options.cluster_record,
-                                   EncodeClusterRecord(record), 0644);
+  return base::WriteFileAtomically(*options.files, options.cluster_record, text, 0644);
 }
 
 std::optional<std::set<std::string>> RecordedPeers(const member::MemberOptions& options) {
@@ -87,7 +88,7 @@ std::optional<std::set<std::string>> RecordedPeers(const member::MemberOptions& 
              {"error", text.ok() ? absl::DataLossError("it is damaged") : text.status()});
     return std::set<std::string>();
   }
-  if (record->name != base::GoQuote(options.name) || record->peer_urls.empty()) return std::nullopt;
+  if (record->name != base::GoQuote(options.name)) return std::nullopt;
   return record->peer_urls;
 }
 
@@ -99,7 +100,8 @@ absl::Status CheckMayFound(const member::MemberOptions& options) {
   return base::MakeStatus(
       absl::StatusCode::kFailedPrecondition,
       "{} holds no log, but this member has belonged to a cluster. Put its data back, remove the "
-      "member and add it again, or restore a backup. To found an empty cluster instead, delete {}",
+      "member and add it again, or restore a backup with 'engram-keeper restore' or 'engramutl "
+      "snapshot restore'. To found an empty cluster instead, delete {}",
       options.data_dir, options.cluster_record);
 }
 

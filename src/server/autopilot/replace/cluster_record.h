@@ -27,11 +27,12 @@ std::string EncodeClusterRecord(const ClusterRecord& record);
 // Empty for anything that EncodeClusterRecord does not produce.
 std::optional<ClusterRecord> DecodeClusterRecord(std::string_view text);
 
-// Requires options.cluster_record. Overwrites no file that is something else.
+// Requires options.cluster_record. Overwrites no file that is something else, and none that already
+// holds this record.
 absl::Status WriteClusterRecord(const member::MemberOptions& options, const ClusterRecord& record);
 
-// Where to look for the cluster, if the record forbids founding one; else empty. A record that
-// cannot be read forbids it, and names no peer.
+// Where to look for the cluster, if the record forbids founding one; else empty. The record of a
+// lone member forbids it too, and names no peer. So does one that cannot be read.
 std::optional<std::set<std::string>> RecordedPeers(const member::MemberOptions& options);
 // FailedPrecondition if a start would found a cluster against the record.
 absl::Status CheckMayFound(const member::MemberOptions& options);

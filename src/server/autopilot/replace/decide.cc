@@ -139,6 +139,13 @@ std::optional<Decision> CheckPeers(const Self& self, const Observation& seen) {
   }
   const bool history = std::any_of(seen.views.begin(), seen.views.end(), HasHistory);
   if (!history && IsKeptFromFounding(self)) {
+    if (seen.listened && !seen.knows_peers) {
+      return Because(Step::kGiveUp,
+                     "it has run before, knows of no other member, and none has called it. Put its "
+                     "data back, or restore a backup with 'engram-keeper restore' or 'engramutl "
+                     "snapshot restore'{}",
+                     HowToFound(self));
+    }
     return Because(Step::kWait,
                    "no other member responds with the cluster's data. Start them, check the "
                    "network, or stop it, empty its data directory and restore a backup{}",

@@ -69,7 +69,7 @@ TEST(ClusterRecordTest, DecidesWhetherAnIsolatedEmptyMemberFounds) {
       {std::string(kGoldenRecord.substr(0, 40)), false},
       {"", true},
       {EncodeClusterRecord(RecordWith("m1", kCluster + 1, 3)), false},
-      {EncodeClusterRecord(RecordWith("m1", kCluster, 1)), true},
+      {EncodeClusterRecord(RecordWith("m1", kCluster, 1)), false},
       {EncodeClusterRecord(RecordWith("another", kCluster, 3)), true}};
   for (const auto& [text, expected] : founds) {
     SCOPED_TRACE(text);
