@@ -110,7 +110,7 @@ struct Config {
   std::vector<std::string> cipher_suites;
   std::string tls_min_version = "TLS1.2";
   std::string tls_max_version;
-  std::vector<std::string> cors = {"*"};
+  std::vector<std::string> cors;  // see api::HttpOptions
   std::vector<std::string> host_whitelist = {"*"};
   std::string auth_token = "simple";
   uint64_t bcrypt_cost = 10;

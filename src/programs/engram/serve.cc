@@ -7,6 +7,7 @@
 
 #include "absl/cleanup/cleanup.h"
 #include "api/api.h"
+#include "api/web_pages.h"
 #include "auth/options.h"
 #include "base/log.h"
 #include "base/status.h"
@@ -57,6 +58,8 @@ class PeerDoor final : public net::HttpHandler {
   // Before the port opens. `callers` outlives the listeners.
   void NoteCallsIn(replace::Callers& callers) { callers_ = &callers; }
   void OnRequest(std::shared_ptr<net::HttpExchange> exchange) override {
+    if (api::IsFromLocalBrowser(*exchange))
+      return exchange->Respond(403, "text/plain; charset=utf-8", "this port is for members\n");
     if (callers_ != nullptr) callers_->Note(*exchange);
     if (net::HttpHandler* handler = handler_.load(std::memory_order_acquire)) {
       handler->OnRequest(std::move(exchange));

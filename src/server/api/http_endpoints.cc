@@ -9,6 +9,7 @@
 #include "api/access.h"
 #include "api/audit.h"
 #include "api/downgrade.h"
+#include "api/web_pages.h"
 #include "base/bytes.h"
 #include "base/log.h"
 #include "base/status.h"
@@ -86,8 +87,16 @@ ClientHttp::ClientHttp(const Context& context, rpc::Server& grpc, HttpOptions op
       scrape_(std::move(scrape)),
       gateway_(grpc) {}
 
+bool ClientHttp::RefuseWebPage(net::HttpExchange& exchange) const {
+  if (!IsFromForeignPage(exchange, options_.cors)) return false;
+  exchange.Respond(403, kTextPlain,
+                   "a web page may not use this port; to allow it, add its origin to --cors\n");
+  return true;
+}
+
 void ClientHttp::OnRequest(std::shared_ptr<net::HttpExchange> exchange) {
   net::HttpExchange& x = *exchange;
+  if (RefuseWebPage(x)) return;
   if (options_.gateway && context_.options.auth.certificate_names_user &&
       context_.member.auth().enabled() && Gateway::Owns(x.path()) &&
       !x.connection().common_name.empty()) {
@@ -97,7 +106,7 @@ void ClientHttp::OnRequest(std::shared_ptr<net::HttpExchange> exchange) {
                      "not used as expected\n");
   }
   const std::string_view origin = x.header("Origin");
-  const bool any_origin = Contains(options_.cors, "*");
+  const bool any_origin = options_.cors.empty() || Contains(options_.cors, "*");
   if (any_origin || (!origin.empty() && Contains(options_.cors, origin))) {
     x.AddHeader("Access-Control-Allow-Methods", "POST, GET, OPTIONS, PUT, DELETE");
     x.AddHeader("Access-Control-Allow-Origin", any_origin ? "*" : origin);
@@ -268,6 +277,7 @@ void ClientHttp::DebugVars(const std::shared_ptr<net::HttpExchange>& exchange) c
 }
 
 void MetricsHttp::OnRequest(std::shared_ptr<net::HttpExchange> exchange) {
+  if (client_.RefuseWebPage(*exchange)) return;
   if (!client_.ServeHealthAndMetrics(exchange)) NotFound(*exchange);
 }
 

@@ -17,7 +17,8 @@ namespace api {
 
 struct HttpOptions {
   bool gateway = true;
-  std::vector<std::string> cors = {"*"};
+  // Empty is like "*", except that it lets no web page in on plain loopback.
+  std::vector<std::string> cors = {};
   std::vector<std::string> host_whitelist = {"*"};
   bool debug_endpoints = false;  // /debug/requests and /debug/events
   std::vector<std::string> command_line;
@@ -38,6 +39,8 @@ class ClientHttp final : public net::HttpHandler {
   void OnRequest(std::shared_ptr<net::HttpExchange> exchange) override;
   // /metrics, /health, /livez and /readyz only; false when the path is none of them.
   bool ServeHealthAndMetrics(const std::shared_ptr<net::HttpExchange>& exchange) const;
+  // Responds with 403 to a foreign web page on plain loopback; false for any other request.
+  bool RefuseWebPage(net::HttpExchange& exchange) const;
   // Until this is called /health and /readyz fail: the metrics port opens before the client port.
   void MarkStarted() { started_.store(true); }
 
