@@ -143,18 +143,51 @@ def test_r29_a_watch_with_an_expired_token_is_cancelled_with_a_reason(kind, new_
     assert result["created"] and result["cancel_reason"] == f"rpc error: code = Unauthenticated desc = etcdserver: {INVALID}"
 
 
-@BOTH
-def test_a_running_watch_outlives_its_permission(kind, new_member):
-    server = new_member(program=server_program(kind), args=FAST)
+def add_alice_again(root):
+    root.ok("auth/user/delete", {"name": "alice"})
+    root.ok("auth/user/add", {"name": "alice", "password": "another"})
+    root.ok("auth/user/grant", {"user": "alice", "role": "alice"})
+
+
+@pytest.mark.parametrize("change", [
+    lambda root: root.ok("auth/user/delete", {"name": "alice"}),
+    lambda root: root.ok("auth/role/delete", {"role": "alice"}),
+    lambda root: root.ok("auth/role/revoke", {"role": "alice", **span("a/", "a0")}),
+    add_alice_again], ids=["user", "role", "permission", "namesake"])
+def test_a_watch_ends_with_its_permission(change, new_member):
+    server = new_member(args=FAST)
     enable_auth(server)
     root, alice = log_in(server, "root"), log_in(server, "alice")
-    with Stream(server, "/v3/watch", {"create_request": span("a/1")}, alice.headers, half_close=True) as watch:
-        assert "canceled" not in watch.next()["result"]
-        root.ok("auth/role/delete", {"role": "alice"})
+    with (Stream(server, "/v3/watch", {"create_request": span("a/1")}, alice.headers) as busy,
+          Stream(server, "/v3/watch", {"create_request": span("a/2")}, alice.headers) as idle):
+        assert "canceled" not in busy.next()["result"] and "canceled" not in idle.next()["result"]
+        change(root)
         root.ok("kv/put", span("a/1"))
+        for watch in (busy, idle):
+            result = watch.next()["result"]
+            assert "events" not in result and result["canceled"] and result["cancel_reason"].endswith(DENIED)
+
+
+def test_a_watch_without_a_user_ends_when_auth_is_enabled(new_member):
+    server = new_member(args=FAST)
+    with Stream(server, "/v3/watch", {"create_request": span("a/1")}) as watch:
+        assert watch.next()["result"]["created"]
+        enable_auth(server)
+        log_in(server, "root").ok("kv/put", span("a/1"))
+        assert watch.next()["result"].get("cancel_reason", "").endswith("user name is empty")
+
+
+@pytest.mark.parametrize("tokens", ["simple", "jwt"])
+def test_a_watch_outlives_its_token(tokens, new_member, tmp_path):
+    server = new_member(args=[*FAST, *([hs256_flag(tmp_path)] if tokens == "jwt" else [])])
+    enable_auth(server)
+    alice = log_in(server, "alice")
+    with Stream(server, "/v3/watch", {"create_request": span("a/1")}, alice.headers) as watch:
+        assert "canceled" not in watch.next()["result"]
+        log_in(server, "root").ok("auth/user/changepw", {"name": "alice", "password": "another"})
+        assert alice.error("kv/range", span("a/1")) in (INVALID, OLD)
+        log_in(server, "root").ok("kv/put", span("a/1"))
         assert watch.next()["result"]["events"]
-    with Stream(server, "/v3/watch", {"create_request": span("a/1")}, alice.headers, half_close=True) as watch:
-        assert watch.next()["result"]["cancel_reason"].endswith(DENIED)
 
 
 @BOTH

@@ -220,11 +220,18 @@ absl::Status CheckRead(const Context& context, const rpc::Call& call, const memb
   });
 }
 
-absl::Status CheckWatch(const Context& context, const rpc::Call& call, std::string_view key,
-                        std::string_view range_end) {
-  return CheckCaller(context, call, [&](const auth::Policy& policy, const auth::Identity& who) {
-    return policy.CheckKeys(who, auth::Access::kRead, key, range_end);
-  });
+absl::StatusOr<std::shared_ptr<const auth::Account>> CheckWatch(const Context& context,
+                                                                const rpc::Call& call,
+                                                                std::string_view key,
+                                                                std::string_view range_end) {
+  std::shared_ptr<const auth::Account> account;
+  const auto check = [&](const auth::Policy& policy, const auth::Identity& who) {
+    RETURN_IF_ERROR(policy.CheckKeys(who, auth::Access::kRead, key, range_end));
+    account = policy.accounts.at(who.user);
+    return absl::OkStatus();
+  };
+  RETURN_IF_ERROR(CheckCaller(context, call, check));
+  return account;
 }
 
 absl::Status CheckLeaseKeys(const Context& context, const rpc::Call& call,

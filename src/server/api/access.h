@@ -2,6 +2,7 @@
 // said. Writes are checked again when they are applied: member/apply/permissions.h.
 #pragma once
 
+#include <memory>
 #include <optional>
 #include <string_view>
 #include <vector>
@@ -13,6 +14,10 @@
 #include "auth/identity.h"
 #include "member/views.h"
 #include "rpc/call.h"
+
+namespace auth {
+struct Account;
+}
 
 namespace api {
 
@@ -32,9 +37,12 @@ absl::Status CheckAdminToken(const Context& context, std::string_view token);
 absl::Status CheckRead(const Context& context, const rpc::Call& call, std::string_view key,
                        std::string_view range_end = {});
 absl::Status CheckRead(const Context& context, const rpc::Call& call, const member::TxnView& txn);
-// Checked only when the watch is created, as in etcd.
-absl::Status CheckWatch(const Context& context, const rpc::Call& call, std::string_view key,
-                        std::string_view range_end);
+// Returns the caller's account, or null while auth is off. A running watch is judged by that, so it
+// outlives its token.
+absl::StatusOr<std::shared_ptr<const auth::Account>> CheckWatch(const Context& context,
+                                                                const rpc::Call& call,
+                                                                std::string_view key,
+                                                                std::string_view range_end);
 // The keys of a lease, as the leader has listed them.
 absl::Status CheckLeaseKeys(const Context& context, const rpc::Call& call,
                             const std::vector<std::string_view>& keys);

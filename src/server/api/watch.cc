@@ -2,6 +2,7 @@
 
 #include <algorithm>
 #include <atomic>
+#include <functional>
 #include <map>
 #include <utility>
 #include <vector>
@@ -9,6 +10,8 @@
 #include "absl/container/flat_hash_map.h"
 #include "api/access.h"
 #include "api/read_hooks.h"
+#include "auth/errors.h"
+#include "auth/policy.h"
 #include "base/limit.h"
 #include "base/status.h"
 #include "base/wire.h"
@@ -52,6 +55,9 @@ constexpr size_t kGatheredBytesMax = 256 << 10;
 // docs/decisions/0095-progress-is-sent-unasked.md.
 constexpr uint64_t kPlainProgressRequests = 4;
 
+// A watcher that gets no events learns within this time that it has lost its permission.
+constexpr base::Duration kAuthLookInterval = std::chrono::seconds(1);
+
 constexpr std::string_view kFromKey("\0", 1);
 
 // As Go prints a gRPC error. Clients compare it to decide whether to log in again.
@@ -85,10 +91,38 @@ class WatchLoop {
     loop_.Post([this] { DrainNow(); });
   }
   uint64_t drains() const { return drains_; }
+  // `on_auth_change` is called soon after users, roles or the state of auth have changed.
+  void AddStream(const void* stream, std::function<void()> on_auth_change) {
+    streams.fetch_add(1, std::memory_order_relaxed);
+    auth_listeners_.emplace(stream, std::move(on_auth_change));
+    if (!std::exchange(looks_at_auth_, true)) LookAtAuthLater();
+  }
+  void RemoveStream(const void* stream) {
+    auth_listeners_.erase(stream);
+    streams.fetch_sub(1, std::memory_order_relaxed);
+  }
   std::atomic<uint64_t> streams{0};
   std::atomic<uint64_t> compacted_watchers{0};
 
  private:
+  void LookAtAuthLater() {
+    loop_.RunAfter(kAuthLookInterval, [this] {
+      const uint64_t generation = context_.member.auth().generation();
+      if (std::exchange(auth_generation_, generation) != generation) {
+        // A copy, since one stream's response may end another.
+        for (const auto& [stream, listener] : AuthListeners(auth_listeners_)) {
+          if (auth_listeners_.contains(stream)) listener();
+        }
+      }
+      looks_at_auth_ = !auth_listeners_.empty();
+      if (looks_at_auth_) LookAtAuthLater();
+    });
+  }
+
+  using AuthListeners = absl::flat_hash_map<const void*, std::function<void()>>;
+  AuthListeners auth_listeners_;
+  uint64_t auth_generation_ = 0;
+  bool looks_at_auth_ = false;
   const Context& context_;
   net::Loop& loop_;
   mvcc::WatcherGroup group_;
@@ -101,7 +135,7 @@ class WatchStream final : public rpc::StreamReceiver, public mvcc::WatchSink {
  public:
   WatchStream(WatchLoop& loop, std::atomic<uint64_t>& all_watchers, rpc::CallPtr call)
       : loop_(loop), all_watchers_(all_watchers), context_(loop.context()), call_(std::move(call)) {
-    loop_.streams.fetch_add(1, std::memory_order_relaxed);
+    loop_.AddStream(this, [this] { CancelForbidden(); });
     const base::Duration interval = std::max<base::Duration>(
         context_.options.watch_progress_interval, std::chrono::milliseconds(100));
     progress_interval_ =
@@ -111,7 +145,7 @@ class WatchStream final : public rpc::StreamReceiver, public mvcc::WatchSink {
 
   ~WatchStream() override {
     RemoveAll();
-    loop_.streams.fetch_sub(1, std::memory_order_relaxed);
+    loop_.RemoveStream(this);
   }
 
   // --- rpc::StreamReceiver ---
@@ -160,6 +194,8 @@ class WatchStream final : public rpc::StreamReceiver, public mvcc::WatchSink {
     return !behind_;
   }
   bool OnEvents(mvcc::Watcher& watcher, const mvcc::WatchDelivery& delivery) override {
+    // The apply thread publishes a change of auth before any later event.
+    if (const int64_t id = watcher.id; CancelForbidden() && !entries_.contains(id)) return true;
     if (call_ == nullptr) return true;
     Entry& entry = *static_cast<Entry*>(watcher.user);
     entry.told_since_tick = true;
@@ -229,6 +265,7 @@ class WatchStream final : public rpc::StreamReceiver, public mvcc::WatchSink {
     std::atomic<uint64_t>& all;
     const uint64_t weight;
     mvcc::Watcher* watcher = nullptr;
+    std::shared_ptr<const auth::Account> account;  // null if auth has been off since it began
     bool fragment = false;
     bool progress_notify = false;
     bool told_since_tick = false;
@@ -314,10 +351,8 @@ class WatchStream final : public rpc::StreamReceiver, public mvcc::WatchSink {
                          .prev_kv = request.prev_kv()};
     if (spec.key.empty()) spec.key = kFromKey;
     if (spec.start_revision < 0) return Reject(base::Message(mvcc::CompactedError()));
-    if (const absl::Status status = CheckWatch(context_, *call_, spec.key, spec.range_end);
-        !status.ok()) {
-      return Reject(AuthCancelReason(status));
-    }
+    auto account = CheckWatch(context_, *call_, spec.key, spec.range_end);
+    if (!account.ok()) return Reject(AuthCancelReason(account.status()));
     if (!spec.range_end.empty() && spec.range_end != kFromKey && spec.key >= spec.range_end) {
       return Reject("mvcc: watcher range is empty");
     }
@@ -337,6 +372,7 @@ class WatchStream final : public rpc::StreamReceiver, public mvcc::WatchSink {
     } else if (entries_.contains(id)) {
       return Reject("mvcc: duplicate watch ID provided on the WatchStream");
     }
+    entry->account = *std::move(account);
     entry->fragment = request.fragment();
     entry->progress_notify = request.progress_notify();
     const auto added = loop_.group().Add(std::move(spec), this, id, entry.get());
@@ -370,12 +406,37 @@ class WatchStream final : public rpc::StreamReceiver, public mvcc::WatchSink {
     call_->Send(std::move(message));
   }
 
-  void Cancel(int64_t id) {
+  void Cancel(int64_t id, std::string_view reason = "") {
     const auto it = entries_.find(id);
     if (it == entries_.end()) return;
     loop_.group().Remove(it->second->watcher);
     entries_.erase(it);
-    SendCanceled(id, "");
+    SendCanceled(id, reason);
+  }
+
+  absl::Status CheckAgain(const auth::Policy& policy, Entry& entry) const {
+    const mvcc::WatchSpec& spec = entry.watcher->spec();
+    if (entry.account == nullptr) {
+      ASSIGN_OR_RETURN(entry.account, CheckWatch(context_, *call_, spec.key, spec.range_end));
+      return absl::OkStatus();
+    }
+    const bool permitted = policy.StillReads(*entry.account, spec.key, spec.range_end);
+    return permitted ? absl::OkStatus() : auth::PermissionDeniedError();
+  }
+
+  // Ends the watchers whose user may no longer read their keys. Returns whether there were any.
+  bool CancelForbidden() {
+    const auth::Store& store = context_.member.auth();
+    const uint64_t generation = store.generation();
+    if (std::exchange(auth_generation_, generation) == generation) return false;
+    const auto policy = store.policy();
+    std::vector<std::pair<int64_t, absl::Status>> forbidden;
+    for (const auto& [id, entry] : entries_) {
+      if (absl::Status status = CheckAgain(*policy, *entry); !status.ok())
+        forbidden.emplace_back(id, std::move(status));
+    }
+    for (const auto& [id, status] : forbidden) Cancel(id, AuthCancelReason(status));
+    return !forbidden.empty();
   }
 
   void Progress() {
@@ -458,6 +519,7 @@ class WatchStream final : public rpc::StreamReceiver, public mvcc::WatchSink {
   const Context& context_;
   rpc::CallPtr call_;  // null once the stream is over
   absl::flat_hash_map<int64_t, std::unique_ptr<Entry>> entries_;
+  uint64_t auth_generation_ = 0;  // under which all of them were last checked
   int64_t next_id_ = 0;
   bool waiting_writable_ = false;
   size_t backlog_responses_ = 0;  // sent since less than kBacklogBytes were last seen queued

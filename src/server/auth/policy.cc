@@ -30,6 +30,16 @@ absl::Status Policy::CheckKeys(const Identity& who, Access access, std::string_v
   return PermissionDeniedError();
 }
 
+bool Policy::StillReads(const Account& earlier, std::string_view key,
+                        std::string_view range_end) const {
+  if (!enabled) return true;
+  const auto it = accounts.find(earlier.user.name);
+  if (it == accounts.end()) return false;
+  const Account& account = *it->second;
+  return account.known_since_revision == earlier.known_since_revision &&
+         (account.is_admin || account.readable.Covers(key, range_end));
+}
+
 absl::Status Policy::CheckAdmin(const Identity& who) const {
   if (!enabled) return absl::OkStatus();
   if (who.user.empty()) return UserEmptyError();
@@ -51,6 +61,9 @@ void Policy::SetUser(User user) {
     }
   }
   auto account = std::make_shared<Account>();
+  const auto old = accounts.find(user.name);
+  account->known_since_revision =
+      old == accounts.end() ? revision : old->second->known_since_revision;
   account->is_admin = user.HasRole(kRoot);
   account->readable = KeyRanges(reads);
   account->writable = KeyRanges(writes);

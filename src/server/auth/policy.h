@@ -21,6 +21,8 @@ enum class Access { kRead, kWrite };
 // A user with the rights that its roles give.
 struct Account {
   User user;
+  // Tells it from a deleted user of the same name. It is not stored.
+  uint64_t known_since_revision = 0;
   bool is_admin = false;
   KeyRanges readable;
   KeyRanges writable;
@@ -39,6 +41,8 @@ struct Policy {
 
   absl::Status CheckKeys(const Identity& who, Access access, std::string_view key,
                          std::string_view range_end = {}) const;
+  // Whether the user of `earlier`, an account of this or an older policy, may read these keys.
+  bool StillReads(const Account& earlier, std::string_view key, std::string_view range_end) const;
   // The root role. As in etcd, the identity's revision may be old.
   absl::Status CheckAdmin(const Identity& who) const;
 

@@ -84,8 +84,13 @@ absl::Status Store::Load() {
   loaded.revision = std::max<uint64_t>(stored_revision, 1);
   RETURN_IF_ERROR(LoadRecords(backend_, Bucket::kAuthRoles, DecodeRole,
                               [&loaded](Role role) { loaded.SetRole(std::move(role)); }));
-  RETURN_IF_ERROR(LoadRecords(backend_, Bucket::kAuthUsers, DecodeUser,
-                              [&loaded](User user) { loaded.SetUser(std::move(user)); }));
+  RETURN_IF_ERROR(LoadRecords(backend_, Bucket::kAuthUsers, DecodeUser, [&](User user) {
+    // With another password, it may have been deleted and added within a received snapshot.
+    const auto old = policy_->accounts.find(user.name);
+    if (old != policy_->accounts.end() && old->second->user.password_hash == user.password_hash)
+      loaded.accounts.insert(*old);
+    loaded.SetUser(std::move(user));
+  }));
 
   // An etcd member that received this db as a snapshot would count from 0.
   if (stored_revision == 0) SaveRevision(loaded.revision);
