@@ -192,7 +192,7 @@ groups:
         expr: engram_autopilot_refused_prefixes > 0
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.instance }} refuses growth of a prefix, which its log names; stop the writer and delete its keys"
+          summary: "{{ $labels.instance }} refuses growth of a prefix; find it with engramctl top, stop the writer and delete its keys"
       - alert: EngramStoreFilling
         expr: engram_autopilot_data_ratio > 0.75
         labels: {severity: warning}
@@ -208,7 +208,7 @@ groups:
         expr: increase(engram_autopilot_actions_total{action="compact"}[1h]) > 3
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.instance }} keeps compacting early; its log names the prefix that is rewritten"
+          summary: "{{ $labels.instance }} keeps compacting early; engramctl top shows the prefix that is rewritten"
       - alert: EngramAutopilotFails
         expr: increase(engram_autopilot_failures_total[1h]) > 1
         labels: {severity: warning}

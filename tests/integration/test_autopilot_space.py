@@ -121,13 +121,13 @@ def test_a_runaway_of_new_prefixes_is_refused_in_bounded_memory(new_member: NewM
         puts = [{"request_put": {"key": b64(f"/jobs/{batch}-{i}/k"), "value": b64("v" * 1800)}} for i in range(100)]
         if node.call("/v3/kv/txn", {"success": puts})[0] != 200:
             break
-    assert refused(node) == {"/jobs/"}
+    assert refused(node) == {"(other)"}
     node.put("/other/app/new", "v")
     assert not node.says("raising alarm")
     report = top(node, "--sample=0", temporary=tmp_path)
     assert report["folded"] and len(report["prefixes"]) <= 1024
     assert report["total"]["keys"] == 100 * batch + 2 > 5000
-    assert sum(name.startswith("engram_prefix_keys") for name in metrics(node)) == 50
+    assert "/jobs/" not in str(metrics(node)) + node.output()
 
 
 def put_all(node: Node, keys: Iterable[str], value: str) -> bool:
@@ -149,7 +149,7 @@ def test_a_runaway_over_existing_prefixes_is_refused(new_member: NewMember) -> N
     for i in range(100):
         if not put_all(node, (f"/tenants/{tenant}/{i}" for tenant in range(100)), "v" * 1800):
             break
-    assert refused(node) == {"/tenants/"} and not node.says("raising alarm")
+    assert refused(node) == {"(other)"} and not node.says("raising alarm")
     node.put("/tenants/quiet/new", "v")
 
 
@@ -161,7 +161,7 @@ def test_deleting_a_runaway_of_new_prefixes_ends_its_refusal(new_member: NewMemb
     for batch in range(1000):
         if not put_all(node, (f"/jobs/x{batch}-{i}/k" for i in range(100)), "v" * 100):
             break
-    assert refused(node) == {"/jobs/"}
+    assert refused(node) == {"(other)"}
     node.ok("/v3/kv/compaction", {"revision": delete(node, "/jobs/x"), "physical": True})
     wait_for("the refusal to end", lambda: admitted(node, "/jobs/new/k", "v"))
 
@@ -182,6 +182,7 @@ def test_a_store_full_of_wanted_data_meets_the_quota(new_member: NewMember) -> N
     assert alarms(node) and not refused(node)
     assert logged(node, "nearly full of live keys")
     assert actions(node, "compact") == 0
+    assert sum(name.startswith("engram_prefix_keys") for name in metrics(node)) == 50
     assert int(node.everything(count_only=True)["count"]) == count
 
     for kind in range(50):
@@ -201,7 +202,7 @@ def test_history_is_compacted_behind_a_watcher_of_another_member(cluster: Cluste
             revision = leader.put("/app/marks/k", str(i))["header"]["revision"]
             assert stream.next()["result"]["events"][0]["kv"]["mod_revision"] == revision
     lines = [line for node in cluster.nodes if node.says("compacting early") for line in logged(node, "compacting early")]
-    assert {line["prefix"] for line in lines} == {"/app/hot/"}
+    assert {line["prefix"] for line in lines} == {"(other)"}
     assert not any(node.says("raising alarm") or metrics(node)["engram_watchers_compacted_total"] for node in cluster.nodes)
     cluster.check_equal()
 
@@ -373,7 +374,15 @@ def test_top_needs_no_snapshot_and_agrees_with_one(new_member: NewMember, tmp_pa
     assert (counted["source"], measured["source"]) == ("counters", "snapshot")
     assert counted["prefixes"] == measured["prefixes"]
     assert top(node, "--sample=10ms", temporary=tmp_path / "missing")["total"]["writes_per_second"] == 0
-    assert r'engram_prefix_keys{prefix="/a/\\x1b/"}' in metrics(node)
+
+
+def test_only_the_prefixes_of_kubernetes_are_named(new_member: NewMember) -> None:
+    node = new_member(args=AUTOPILOT)
+    for key in ("/sessions/TOKEN/user", "TOKEN/user", "/registry/secrets/TOKEN/name", "/registry/\x1b/k"):
+        node.put(key, "v")
+    keys = {name.split('"')[1]: value for name, value in metrics(node).items() if name.startswith("engram_prefix_keys")}
+    assert keys == {"(other)": 2, "/registry/secrets/": 1, r"/registry/\\x1b/": 1}
+    assert "TOKEN" not in str(metrics(node)) + node.output()
 
 
 def test_auth_hides_prefixes_and_refusals(new_member: NewMember) -> None:
@@ -423,7 +432,7 @@ def test_many_rewriters_raise_no_alarm_while_a_member_is_down(cluster: Cluster) 
     with ThreadPoolExecutor(12) as pool:
         list(pool.map(rewrite, range(12)))
     assert not any(node.says("raising alarm") for node in cluster.nodes)
-    assert logged(leader, "delaying writes")[0]["prefix"] == "/app/hot/"
+    assert logged(leader, "delaying writes")[0]["prefix"] == "(other)"
 
 
 def define_widgets(kube: Any) -> None:

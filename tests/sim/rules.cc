@@ -224,7 +224,7 @@ void Rules::OnRefusal(const Machine& machine, const Op& put, base::Metrics& metr
   world_.Note(Count::kRefusedGrowth);
   if (!put.key.starts_with(kRunawayPrefix))
     return world_.Fail("A1: {} refuses {}, which is not the cause", machine.name(), put.key);
-  if (!HasLogged(machine, {"refusing growth", kRunawayPrefix}) ||
+  if (!HasLogged(machine, {"refusing growth"}) ||
       SampleOf(metrics, "engram_autopilot_refused_prefixes") == 0) {
     world_.Fail("A3: {} refuses {} without a log line or a metric", machine.name(), put.key);
   }

@@ -153,7 +153,7 @@ class QueueContender : public std::enable_shared_from_this<QueueContender> {
     inner_.Txn(txn, [kept = std::move(self), why](const absl::StatusOr<pb::TxnResponse>& deleted) {
       if (!deleted.ok()) {
         LOG_WARN("failed to remove a waiter's key; it stays until its lease ends",
-                 {"key", kept->own_.key}, {"error", deleted.status()});
+                 {"lease", fmt::format("{:x}", kept->own_.lease)}, {"error", deleted.status()});
       }
       FailAsUnknown(*kept->call_, why);
     });

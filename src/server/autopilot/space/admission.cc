@@ -179,8 +179,8 @@ void Admission::ReportRefusal(std::string_view prefix) {
   refused_prefixes_.Set(static_cast<double>(reported_.size()));
   refusals_begun_.Count();
   LOG_WARN(
-      "autopilot: refusing growth of a prefix that fills the store; stop its writer and "
-      "delete its keys, or raise the limit",
+      "autopilot: refusing growth of a prefix that fills the store; find it with 'engramctl top', "
+      "stop its writer and delete its keys, or raise the limit",
       {"prefix", PrefixText(prefix)}, {"limit", "quota"}, {"limit-bytes", fill_.limit},
       {"data-bytes", fill_.data});
 }

@@ -349,7 +349,7 @@ TEST(PeerStates, TrustOnlyAResponseOfThisCluster) {
 }
 
 TEST(PrefixText, EscapesWhatCouldEndALabel) {
-  EXPECT_EQ(PrefixText("/a\"\n\xff\\/"), R"(/a\x22\x0a\xff\x5c/)");
+  EXPECT_EQ(PrefixText("/registry/a\"\n\xff\\/"), R"(/registry/a\x22\x0a\xff\x5c/)");
 }
 
 }  // namespace

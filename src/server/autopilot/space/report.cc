@@ -6,6 +6,7 @@
 
 #include <algorithm>
 #include <chrono>
+#include <map>
 #include <utility>
 
 namespace space {
@@ -37,6 +38,7 @@ void ActionCounter::Count(bool succeeded) const {
 }
 
 std::string PrefixText(std::string_view prefix) {
+  if (!prefix.starts_with(mvcc::kKubernetesPrefix)) return "(other)";
   std::string text;
   for (const char c : prefix) {
     const bool plain = c > ' ' && c <= '~' && c != '\\' && c != '"';
@@ -45,11 +47,15 @@ std::string PrefixText(std::string_view prefix) {
   return text;
 }
 
-std::string PrefixMetrics(std::vector<mvcc::PrefixUsage> rows, const PrefixSet& refused) {
-  for (const std::string& prefix : refused) {
-    const auto is_it = [&](const mvcc::PrefixUsage& row) { return row.prefix == prefix; };
-    if (std::none_of(rows.begin(), rows.end(), is_it)) rows.push_back({.prefix = prefix});
-  }
+std::string PrefixMetrics(const std::vector<mvcc::PrefixUsage>& usage,
+                          const PrefixSet& refused_prefixes) {
+  std::map<std::string, mvcc::UsageCounts> by_label;
+  PrefixSet refused;
+  for (const mvcc::PrefixUsage& row : usage) by_label[PrefixText(row.prefix)] += row.counts;
+  for (const std::string& prefix : refused_prefixes) refused.insert(PrefixText(prefix));
+  for (const std::string& label : refused) by_label.try_emplace(label);
+  std::vector<mvcc::PrefixUsage> rows;
+  for (const auto& [label, counts] : by_label) rows.push_back({label, counts});
   const auto rank = [&](const mvcc::PrefixUsage& row) {
     return std::pair(refused.contains(row.prefix),
                      row.counts.live_bytes + row.counts.history_bytes);
@@ -64,7 +70,7 @@ std::string PrefixMetrics(std::vector<mvcc::PrefixUsage> rows, const PrefixSet& 
     prometheus::MetricFamily family{.name = name, .help = help, .type = type};
     for (const mvcc::PrefixUsage& row : rows) {
       prometheus::ClientMetric& series = family.metric.emplace_back();
-      series.label = {{"prefix", PrefixText(row.prefix)}};
+      series.label = {{"prefix", row.prefix}};
       series.gauge.value = series.counter.value = static_cast<double>(value(row));
     }
     families.push_back(std::move(family));

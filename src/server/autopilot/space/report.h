@@ -28,11 +28,13 @@ class ActionCounter {
   prometheus::Gauge& last_;
 };
 
-// Returns `prefix` in printable ASCII, with \xNN for other bytes, blanks, quotes and backslashes.
+// Returns what logs and metrics call `prefix`. Only Kubernetes' are named, since they end before the
+// name of any object; other keys may hold secrets anywhere, and are all "(other)". The text is
+// printable ASCII, with \xNN for other bytes, blanks, quotes and backslashes.
 std::string PrefixText(std::string_view prefix);
 
 // Returns the series of the largest prefixes and of the refused ones, in Prometheus's text format.
 // They come and go, which those of base::Metrics cannot.
-std::string PrefixMetrics(std::vector<mvcc::PrefixUsage> rows, const PrefixSet& refused);
+std::string PrefixMetrics(const std::vector<mvcc::PrefixUsage>& usage, const PrefixSet& refused_prefixes);
 
 }  // namespace space
