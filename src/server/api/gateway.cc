@@ -279,7 +279,7 @@ class StreamClient final : public PacingClient {
 // As JSON a request is longer than its wire form, by a third where it is base64. What is longer
 // than this need not be read to be refused.
 size_t BodyBytesMax(const rpc::Server& server) {
-  constexpr size_t kAlwaysRead = 64 << 20;
+  constexpr size_t kAlwaysRead = 8 << 20;
   return std::max(kAlwaysRead, 2 * size_t{server.options().receive_bytes_max});
 }
 

@@ -16,6 +16,7 @@
 #include "base/go_text.h"
 #include "base/status.h"
 #include "base/utf8.h"
+#include "member/errors.h"
 
 namespace api {
 namespace {
@@ -27,7 +28,8 @@ namespace protobuf = google::protobuf;
 // list and numbers for flags, and refuses base64 with line ends or stray bits at the end.
 class JsonReader {
  public:
-  explicit JsonReader(std::string_view text) : text_(text) {}
+  explicit JsonReader(std::string_view text)
+      : text_(text), items_left_(std::max(kItemsAlwaysRead, text.size() / kItemBytesMin)) {}
 
   // Leaves the message as it is when there are only blanks.
   absl::Status Read(protobuf::Message* message) {
@@ -39,6 +41,9 @@ class JsonReader {
   // The library prints answers of 64 levels, which are those of 30 transactions within each other.
   // Requests for deeper ones may not be carried out; each transaction is three levels of JSON.
   static constexpr int kDepthMax = 95;
+  // An item of a list takes up to 100 bytes of memory, even if it is only `{}`.
+  static constexpr size_t kItemsAlwaysRead = 1 << 17;
+  static constexpr size_t kItemBytesMin = 32;
 
   absl::Status Unexpected(std::string_view where) const {
     if (at_ >= text_.size()) return absl::InvalidArgumentError("unexpected EOF");
@@ -217,7 +222,13 @@ class JsonReader {
       if (Has('n')) return Value(depth + 1);  // as if it were not there
       if (field->is_repeated()) {
         if (!Has('[')) return Mismatch(depth + 1, "list", name);
-        return Array([&] { return Field(message, field, depth + 2); });
+        return Array([&] {
+          if (items_left_-- > 0) return Field(message, field, depth + 2);
+          // Only transactions have lists of messages.
+          return field->message_type() != nullptr
+                     ? member::TooManyOpsError()
+                     : absl::InvalidArgumentError("too many items in list " + name);
+        });
       }
       if (const auto* oneof = field->containing_oneof();
           oneof != nullptr && message->GetReflection()->HasOneof(*message, oneof)) {
@@ -357,6 +368,7 @@ class JsonReader {
 
   const std::string_view text_;
   size_t at_ = 0;
+  size_t items_left_;
 };
 
 }  // namespace

@@ -1,6 +1,7 @@
 #include "api/validate.h"
 
 #include <algorithm>
+#include <array>
 #include <iterator>
 #include <map>
 #include <string>
@@ -8,7 +9,9 @@
 #include <unordered_set>
 #include <utility>
 
+#include "base/limit.h"
 #include "base/status.h"
+#include "base/wire.h"
 #include "member/errors.h"
 
 namespace api {
@@ -36,6 +39,33 @@ absl::Status ValidateOps(const member::TxnView& txn, int64_t allowed) {
   }
   for (const Ops* branch : {&txn.success, &txn.failure}) {
     for (const member::OpView& op : *branch) RETURN_IF_ERROR(ValidateOp(op, allowed - ops));
+  }
+  return absl::OkStatus();
+}
+
+// Of compares, success and failure. The parts of a repeated field merge, so theirs add up.
+using ListLengths = std::array<int64_t, 3>;
+
+// Leaves what is malformed to the decoder.
+absl::Status ScreenLists(std::string_view txn, int64_t allowed, int depth, ListLengths* lengths) {
+  constexpr uint32_t kNestedTxn = 4;
+  constexpr int kScreenedDepthMax = 5000;  // the decoder's
+  if (depth > kScreenedDepthMax) return absl::OkStatus();
+  for (base::wire::Reader list(txn); list.Next();) {
+    if (list.type() != base::wire::Type::kBytes || list.field() < 1 || list.field() > 3) continue;
+    if (++(*lengths)[list.field() - 1] > allowed) {
+      base::LimitReached(base::Limit::kTxnOps);
+      return member::TooManyOpsError();
+    }
+    const bool is_compare = list.field() == 1;
+    if (list.bytes().empty())
+      return is_compare ? member::EmptyKeyError() : member::KeyNotFoundError();
+    if (is_compare) continue;
+    ListLengths nested{};
+    for (base::wire::Reader op(list.bytes()); op.Next();) {
+      if (op.type() == base::wire::Type::kBytes && op.field() == kNestedTxn)
+        RETURN_IF_ERROR(ScreenLists(op.bytes(), allowed - 1, depth + 1, &nested));
+    }
   }
   return absl::OkStatus();
 }
@@ -158,6 +188,14 @@ absl::Status ValidatePut(const member::PutView& put) {
 
 absl::Status ValidateDeleteRange(const member::DeleteRangeView& request) {
   return request.key.empty() ? member::EmptyKeyError() : absl::OkStatus();
+}
+
+absl::Status ScreenTxn(std::string_view request, int64_t max_ops) {
+  // Up to here decoding is cheap, and ValidateTxn chooses among several errors as etcd does.
+  constexpr size_t kAlwaysDecodedBytes = 64 << 10;
+  ListLengths lengths{};
+  if (request.size() <= kAlwaysDecodedBytes) return absl::OkStatus();
+  return ScreenLists(request, max_ops, 0, &lengths);
 }
 
 absl::Status ValidateTxn(const member::TxnView& txn, int64_t max_ops) {
