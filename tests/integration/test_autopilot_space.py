@@ -332,10 +332,28 @@ def test_history_is_compacted_under_an_etcd_leader(cluster: Cluster) -> None:
 
 def test_kubernetes_leases_are_admitted_when_growth_is_refused(new_member: NewMember) -> None:
     node = new_member(args=[*AUTOPILOT, *QUICK])
+    node.put("/registry/pods/default/p", "v")
     fill(node, numbered("/registry/secrets/default/{}"))
     for number in range(15):  # more than a share of the room that is left
         assert admitted(node, f"/registry/leases/kube-node-lease/{number}")
     assert admitted(node, "/registry/masterleases/127.0.0.1", "v") and not alarms(node)
+
+
+def test_the_only_application_may_fill_the_quota(new_member: NewMember) -> None:
+    node = new_member(args=AUTOPILOT + QUICK)
+    node.put("app/kv/timestamp", "v")
+    fill(node, numbered("app/meta/{}"))
+    assert alarms(node) and not node.says("refusing growth")
+
+
+def test_a_refused_application_can_register_with_a_lease(new_member: NewMember) -> None:
+    node = new_member(args=AUTOPILOT + QUICK)
+    node.put("other/k", "v")
+    fill(node, numbered("app/meta/{}"))
+    lease = node.ok("/v3/lease/grant", {"TTL": 600})["ID"]
+    node.put("app/meta/session/1", "v" * 500, lease=lease)
+    assert not admitted(node, "app/meta/unleased", "v") and not alarms(node)
+    assert node.call("/v3/kv/put", {"key": b64("app/meta/large"), "value": b64(VALUE), "lease": lease})[0] == 429
 
 
 def test_a_nearly_full_disk_neither_compacts_nor_refuses(cluster: Cluster, tmp_path: Path) -> None:
@@ -387,6 +405,7 @@ def test_only_the_prefixes_of_kubernetes_are_named(new_member: NewMember) -> Non
 
 def test_auth_hides_prefixes_and_refusals(new_member: NewMember) -> None:
     node = new_member(args=AUTOPILOT + QUICK + FAST)
+    node.put("/other/k", "v")
     fill(node, numbered("/private/data/{}"), "v" * 250_000)
     for name in ("root", "guest"):
         node.ok("/v3/auth/user/add", {"name": name, "password": "p"})

@@ -19,9 +19,12 @@ constexpr int64_t kRefreshBytesMin = 64 << 10;
 constexpr base::Duration kDelayReportInterval = std::chrono::minutes(1);
 constexpr double kNearlyFullRatio = 0.95;
 
-// Without these, a restarted API server has no endpoint, and a new node or controller no lease.
-bool IsKubernetesLease(std::string_view key) {
-  return key.starts_with("/registry/masterleases/") || key.starts_with("/registry/leases/");
+// Without these, a restarted API server has no endpoint, a new node or controller no lease, and
+// another application no session. Kubernetes' other leased keys are events, which often run away.
+bool IsRegistration(const member::PutView& put) {
+  if (put.key.starts_with(mvcc::kKubernetesPrefix))
+    return put.key.starts_with("/registry/masterleases/") || put.key.starts_with("/registry/leases/");
+  return put.lease != 0 && std::ssize(put.key) + std::ssize(put.value) <= kSmallWriteBytes;
 }
 
 }  // namespace
@@ -130,7 +133,7 @@ Verdict Admission::JudgePut(const member::PutView& put) {
       ReportDelay(*delayed_.begin());
     }
   }
-  if (!refused_as.has_value() || IsKubernetesLease(put.key) || !Grows(put)) return otherwise;
+  if (!refused_as.has_value() || IsRegistration(put) || !Grows(put)) return otherwise;
   ReportRefusal(*refused_as);
   return Verdict::kRefuse;
 }

@@ -14,7 +14,6 @@ namespace {
 constexpr int64_t kGrowthCountsFromPercent = 88;
 constexpr int64_t kRefusalsEndBelowPercent = 85;
 constexpr int64_t kSharesOfRoom = 5;
-constexpr int64_t kSmallWriteBytes = 4096;  // such as the renewal of a Lease object
 // In election timeouts: history that is always kept, and the lag of a watcher that keeps up.
 constexpr int kYoungHistory = 1;
 constexpr int kWatcherPatience = 10;
@@ -43,6 +42,19 @@ int64_t FreeBytesWanted(const Fill& fill) {
 // These cover keys that have nothing in common.
 bool IsCatchAll(std::string_view prefix) {
   return prefix.empty() || prefix == mvcc::kKubernetesPrefix;
+}
+
+// An application has a first directory of its own, and Kubernetes a writer for each resource.
+std::string_view WriterOf(std::string_view prefix) {
+  const std::string_view parent = mvcc::ParentPrefix(prefix);
+  return IsCatchAll(parent) ? prefix : parent;
+}
+
+// Since the start of this member, or the last compaction.
+bool HasOtherWriter(std::string_view prefix, std::span<const mvcc::PrefixUsage> rows) {
+  return std::ranges::any_of(rows, [writer = WriterOf(prefix)](const mvcc::PrefixUsage& row) {
+    return row.counts.writes + row.counts.uncompacted_writes > 0 && WriterOf(row.prefix) != writer;
+  });
 }
 
 // Returns how much of its `share` a prefix has used. Growth up to its usual size is discounted, and
@@ -97,6 +109,7 @@ Refusals NextRefusals(const Fill& fill, std::span<const mvcc::PrefixUsage> rows,
   for (const auto& [prefix, growth] : growths) {
     if (IsCatchAll(prefix) || growth.bytes < (now.prefixes.contains(prefix) ? share / 2 : share))
       continue;
+    if (!HasOtherWriter(prefix, rows)) continue;
     next.prefixes.emplace(prefix);
     // Those far below the mean are not the cause.
     for (const auto& [child, bytes] : growth.pooled) {

@@ -17,6 +17,8 @@ namespace space {
 
 using PrefixSet = std::set<std::string, std::less<>>;
 
+// Such as the renewal of a Lease object, or the registration of a process.
+inline constexpr int64_t kSmallWriteBytes = 4096;
 // An update that adds no more than this to a value is not growth.
 inline constexpr int64_t kSmallGrowthBytes = 512;
 
@@ -46,7 +48,8 @@ struct Refusals {
 // Whether the store is so full that growth counts. If not, the caller resets each prefix's growth.
 bool CountsGrowth(const Fill& fill, const Refusals& now);
 // Each prefix may grow by a share of the room that is left. Returns those that have used it up.
-// One that only returns to its usual size may take half of the room instead.
+// One that only returns to its usual size may take half of the room instead. None is refused unless
+// another writer needs the room.
 Refusals NextRefusals(const Fill& fill, std::span<const mvcc::PrefixUsage> rows,
                       const Refusals& now);
 

@@ -25,7 +25,10 @@ mvcc::PrefixUsage Grown(std::string prefix, int64_t mb) {
   return {std::move(prefix), {.growth_bytes = mb * kMb}};
 }
 
-PrefixSet Refused(int64_t data_mb, const std::vector<mvcc::PrefixUsage>& rows, PrefixSet now = {}) {
+mvcc::PrefixUsage OtherWriter() { return {"/other/", {.writes = 1}}; }
+
+PrefixSet Refused(int64_t data_mb, std::vector<mvcc::PrefixUsage> rows, PrefixSet now = {}) {
+  rows.push_back(OtherWriter());
   return NextRefusals(FillOf(data_mb), rows, {.prefixes = std::move(now)}).prefixes;
 }
 
@@ -37,6 +40,18 @@ TEST(Refusals, HitWhatGrowsAndNotWhatIsLarge) {
   EXPECT_THAT(Refused(902, rows), ElementsAre("/a/runaway/"));
 }
 
+TEST(Refusals, NeedAnotherWriter) {
+  const auto refuses = [](const std::string& grown, mvcc::PrefixUsage other) {
+    const std::vector<mvcc::PrefixUsage> rows = {Grown(grown, 50), std::move(other)};
+    return NextRefusals(FillOf(930), rows, {}).any();
+  };
+  EXPECT_FALSE(refuses("app/meta/", {"app/kv/", {.writes = 9}}));
+  EXPECT_FALSE(refuses("app/meta/", {"idle/", {.live_bytes = kMb}}));
+  EXPECT_TRUE(refuses("app/meta/", {"other/kv/", {.writes = 1}}));
+  EXPECT_TRUE(refuses("app/meta/", {"", {.uncompacted_writes = 1}}));
+  EXPECT_TRUE(refuses("/registry/events/", {"/registry/pods/", {.writes = 1}}));
+}
+
 TEST(Refusals, EndWhenKeysAreDeleted) {
   EXPECT_THAT(Refused(895, {Grown("/a/", 15)}, {"/a/"}), ElementsAre("/a/"));
   EXPECT_THAT(Refused(890, {Grown("/a/", 10)}, {"/a/"}), IsEmpty());
@@ -45,7 +60,7 @@ TEST(Refusals, EndWhenKeysAreDeleted) {
 
 // Of one prefix that had 100 MB before growth counted, and has shrunk and grown since.
 PrefixSet RefusedAfterRegrowth(int64_t data_mb, int64_t live_mb, int64_t growth_mb) {
-  std::vector<mvcc::PrefixUsage> rows = {{"/a/", {.live_bytes = 100 * kMb}}};
+  std::vector<mvcc::PrefixUsage> rows = {{"/a/", {.live_bytes = 100 * kMb}}, OtherWriter()};
   const Refusals before = NextRefusals(FillOf(870), rows, {});
   rows[0].counts = {.live_bytes = live_mb * kMb, .growth_bytes = growth_mb * kMb};
   return NextRefusals(FillOf(data_mb), rows, before).prefixes;
@@ -128,6 +143,7 @@ TEST(Refusals, PoolSmallPrefixesAndSpareThoseFarBelowTheMean) {
     std::vector<mvcc::PrefixUsage> rows;
     for (const int64_t mb : c.growths_mb)
       rows.push_back(Grown(fmt::format("/j/{}/", rows.size()), mb));
+    rows.push_back(OtherWriter());
     const Refusals next = NextRefusals(FillOf(900), rows, {});
     EXPECT_EQ(next.prefixes, c.prefixes);
     EXPECT_EQ(next.pooled, c.pooled);
