@@ -19,8 +19,11 @@ base::Duration ReadTimeout(const SnapshotOptions& options) {
   return options.stall_timeout;  // the whole download is bounded by the stream's deadline
 }
 
-absl::StatusOr<SnapshotResult> Download(Client& client, base::File& file,
-                                        const SnapshotOptions& options) {
+}  // namespace
+
+absl::StatusOr<SnapshotResult> StreamSnapshot(
+    Client& client, const std::function<absl::Status(std::string_view)>& write,
+    const SnapshotOptions& options) {
   ASSIGN_OR_RETURN(std::unique_ptr<Stream> stream,
                    client.OpenServerStream(kSnapshotMethod, pb::SnapshotRequest(),
                                            {.timeout = options.timeout}));
@@ -28,7 +31,6 @@ absl::StatusOr<SnapshotResult> Download(Client& client, base::File& file,
   SnapshotResult result;
   base::TrailingDigest digest;
   uint64_t remaining = 0;
-  uint64_t synced_bytes = 0;
   pb::SnapshotResponse chunk;
   for (;;) {
     const Stream::ReadResult read = stream->Read(&chunk, ReadTimeout(options));
@@ -37,13 +39,9 @@ absl::StatusOr<SnapshotResult> Download(Client& client, base::File& file,
     }
     if (read == Stream::ReadResult::kEnd) break;
     if (result.version.empty()) result.version = chunk.version();
-    RETURN_IF_ERROR(file.Append(chunk.blob()));
+    RETURN_IF_ERROR(write(chunk.blob()));
     if (options.check_digest) digest.Update(chunk.blob());
     result.bytes += chunk.blob().size();
-    if (options.sync_every_bytes > 0 && result.bytes - synced_bytes >= options.sync_every_bytes) {
-      RETURN_IF_ERROR(file.Sync());
-      synced_bytes = result.bytes;
-    }
     remaining = chunk.remaining_bytes();
     if (options.on_progress) {
       options.on_progress({.received_bytes = result.bytes, .remaining_bytes = remaining});
@@ -65,8 +63,6 @@ absl::StatusOr<SnapshotResult> Download(Client& client, base::File& file,
   return result;
 }
 
-}  // namespace
-
 absl::Status DigestMismatch(uint64_t bytes) {
   return base::MakeStatus(absl::StatusCode::kDataLoss,
                           "snapshot does not match its sha256 checksum [bytes: {}]", bytes);
@@ -82,7 +78,16 @@ absl::StatusOr<SnapshotResult> SaveSnapshot(Client& client, base::Files& files,
                             base::Message(opened.status()));
   }
   if (options.on_file_created) options.on_file_created();
-  absl::StatusOr<SnapshotResult> result = Download(client, **opened, options);
+  uint64_t unsynced_bytes = 0;
+  const auto append = [&](std::string_view bytes) {
+    RETURN_IF_ERROR((*opened)->Append(bytes));
+    unsynced_bytes += bytes.size();
+    if (options.sync_every_bytes == 0 || unsynced_bytes < options.sync_every_bytes)
+      return absl::OkStatus();
+    unsynced_bytes = 0;
+    return (*opened)->Sync();
+  };
+  absl::StatusOr<SnapshotResult> result = StreamSnapshot(client, append, options);
   absl::Status status = result.status();
   if (status.ok() && options.durable) status = (*opened)->Sync();
   opened->reset();

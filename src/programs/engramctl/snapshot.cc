@@ -1,9 +1,14 @@
 #include "client/snapshot.h"
 
 #include <fmt/format.h>
+#include <sys/stat.h>
 #include <unistd.h>
 
+#include <cerrno>
 #include <cstdio>
+#include <filesystem>
+#include <memory>
+#include <system_error>
 
 #include "base/files.h"
 #include "base/status.h"
@@ -51,6 +56,40 @@ void Info(std::string_view message, std::string_view fields = {}) {
                               JsonString(message), fields.empty() ? "" : ",", fields));
 }
 
+bool IsStandardOutput(const std::string& path) {
+  struct stat named {};
+  struct stat output {};
+  return ::stat(path.c_str(), &named) == 0 && ::fstat(STDOUT_FILENO, &output) == 0 &&
+         named.st_dev == output.st_dev && named.st_ino == output.st_ino;
+}
+
+// A rename would put a file in the place of a pipe, a device or the link /dev/stdout.
+bool IsWrittenInPlace(const std::string& path) {
+  std::error_code missing;
+  return std::filesystem::is_other(path, missing) ||
+         (std::filesystem::is_symlink(path, missing) && IsStandardOutput(path));
+}
+
+absl::StatusOr<client::SnapshotResult> SaveInPlace(client::Client& client, const std::string& path,
+                                                   const client::SnapshotOptions& options) {
+  const auto failure = [&path] {
+    return base::MakeStatus(absl::StatusCode::kFailedPrecondition, "could not write to {} ({})",
+                            path, std::generic_category().message(errno));
+  };
+  const auto close = [](FILE* opened) { std::fclose(opened); };
+  const std::unique_ptr<FILE, decltype(close)> file(std::fopen(path.c_str(), "we"), close);
+  if (file == nullptr) return failure();
+  const auto write = [&](std::string_view bytes) {
+    const bool written = std::fwrite(bytes.data(), 1, bytes.size(), file.get()) == bytes.size() &&
+                         std::fflush(file.get()) == 0;
+    return written ? absl::OkStatus() : failure();
+  };
+  ASSIGN_OR_RETURN(client::SnapshotResult result, client::StreamSnapshot(client, write, options));
+  // A pipe cannot be synced.
+  if (::fsync(::fileno(file.get())) != 0 && errno != EINVAL && errno != EROFS) return failure();
+  return result;
+}
+
 int RunSave(const Invocation& invocation) {
   if (invocation.words.size() != 1) {
     return Fail(kExitBadArguments, "snapshot save expects one argument <filename>");
@@ -85,7 +124,7 @@ int RunSave(const Invocation& invocation) {
     Info("completed snapshot read; closing");
   };
   const absl::StatusOr<client::SnapshotResult> result =
-      client::SaveSnapshot(*session.client, base::PosixFiles(), path, options);
+      IsWrittenInPlace(path) ? SaveInPlace(*session.client, path, options) : client::SaveSnapshot(*session.client, base::PosixFiles(), path, options);
   bar.End();
   if (!result.ok()) {
     // What the server refused carries its code here, unlike everywhere else.
@@ -105,7 +144,7 @@ int RunSave(const Invocation& invocation) {
   Info("saved", fmt::format("\"path\":{}", JsonString(path)));
   std::string out = fmt::format("Snapshot saved at {}\n", path);
   if (!result->version.empty()) out += fmt::format("Server version {}\n", result->version);
-  Emit(out);
+  if (!IsStandardOutput(path)) Emit(out);
   return kExitOk;
 }
 

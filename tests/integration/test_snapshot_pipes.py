@@ -1,0 +1,36 @@
+"""`engramctl snapshot save` writes into what is no regular file."""
+import hashlib
+import os
+import subprocess
+from pathlib import Path
+
+from engram_testing import BIN
+from harness.cluster import Node
+
+
+def save(member: Node, path: Path) -> bytes:
+    return subprocess.run([f"{BIN}/engramctl", f"--endpoints={member.endpoint}", "snapshot", "save", path], stdout=subprocess.PIPE, check=True, timeout=120).stdout
+
+
+def is_whole(snapshot: bytes) -> bool:
+    return b"precious" in snapshot and hashlib.sha256(snapshot[:-32]).digest() == snapshot[-32:]
+
+
+def test_a_named_pipe_gets_the_snapshot(member: Node, tmp_path: Path) -> None:
+    member.put("k", "precious" * 50_000)
+    pipe, copy = tmp_path / "pipe", tmp_path / "copy"
+    os.mkfifo(pipe)
+    with subprocess.Popen(["cp", pipe, copy]) as reader:
+        try:
+            assert b"Snapshot saved" in save(member, pipe)
+            assert pipe.is_fifo() and reader.wait(60) == 0
+        finally:
+            reader.kill()
+    assert is_whole(copy.read_bytes())
+
+
+def test_standard_output_gets_nothing_but_the_snapshot(member: Node, tmp_path: Path) -> None:
+    member.put("k", "precious")
+    link = tmp_path / "stdout"
+    link.symlink_to("/proc/self/fd/1")  # as /dev/stdout, which a failure must not replace
+    assert is_whole(save(member, link)) and link.is_symlink()
