@@ -166,7 +166,12 @@ bool ClientHttp::ServeHealthAndMetrics(const std::shared_ptr<net::HttpExchange>&
   for (const std::string_view type : {"livez", "readyz"}) {
     const std::string root = "/" + std::string(type);
     if (path == root) {
-      if (RequireMethod(*exchange, "GET")) Checks(exchange, type, "");
+      if (!RequireMethod(*exchange, "GET")) return true;
+      if (PassesStartupProbe(*exchange, type)) {
+        exchange->Respond(200, kTextPlain, "starting\n");
+      } else {
+        Checks(exchange, type, "");
+      }
       return true;
     }
     if (path.starts_with(root + "/")) {
@@ -184,6 +189,24 @@ bool ClientHttp::ServeHealthAndMetrics(const std::shared_ptr<net::HttpExchange>&
     }
   }
   return false;
+}
+
+// A kubelet sends no other probe until the startup probe has passed once, and kills the member if
+// that takes too long. See docs/decisions/0162.
+bool ClientHttp::PassesStartupProbe(const net::HttpExchange& exchange,
+                                    std::string_view type) const {
+  constexpr int kFailedProbesMin = 12;
+  if (started_.load() || !exchange.header("User-Agent").starts_with("kube-probe/") ||
+      !IsFromLoopback(exchange.connection())) {
+    return false;
+  }
+  if (type == "livez") past_startup_probe_ = true;
+  if (++startup_probes_ <= kFailedProbesMin || context_.member.leader() == raft::kNoNode ||
+      past_startup_probe_.exchange(true)) {
+    return false;
+  }
+  LOG_WARN("the start takes long; passing the kubelet's startup probe, so that it is not cut short");
+  return true;
 }
 
 void ClientHttp::Health(const std::shared_ptr<net::HttpExchange>& exchange) const {

@@ -48,6 +48,7 @@ class ClientHttp final : public net::HttpHandler {
   void Health(const std::shared_ptr<net::HttpExchange>& exchange) const;
   void Checks(const std::shared_ptr<net::HttpExchange>& exchange, std::string_view type,
               std::string_view only) const;
+  bool PassesStartupProbe(const net::HttpExchange& exchange, std::string_view type) const;
   void DebugVars(const std::shared_ptr<net::HttpExchange>& exchange) const;
 
   const Context& context_;
@@ -56,6 +57,8 @@ class ClientHttp final : public net::HttpHandler {
   const std::function<std::string()> scrape_;
   const Gateway gateway_;
   std::atomic<bool> started_{false};
+  mutable std::atomic<int> startup_probes_{0};
+  mutable std::atomic<bool> past_startup_probe_{false};
 };
 
 class MetricsHttp final : public net::HttpHandler {

@@ -1,0 +1,40 @@
+"""What kubeadm and its kubelet do to a member."""
+import http.client
+import shutil
+from pathlib import Path
+
+from engram_testing import free_port, wait_for
+from harness.cluster import Cluster
+from test_self_replacement import AUTOPILOT, QUICK, await_line, await_replacement, members, three
+
+READY = "/readyz?exclude=linearizable_read"  # which would take seconds to fail
+STARTUP_PROBES = 24  # kubeadm's failureThreshold
+
+
+def passes(port: int, path: str, agent: str = "kube-probe/1.37") -> bool:
+    connection = http.client.HTTPConnection("127.0.0.1", port, timeout=60)
+    try:
+        connection.request("GET", path, headers={"User-Agent": agent})
+        return connection.getresponse().status == 200
+    finally:
+        connection.close()
+
+
+def test_a_long_replacement_passes_the_startup_probe_but_is_not_ready(cluster: Cluster) -> None:
+    port = free_port()
+    victim = cluster.add_node("victim", args=[*QUICK, AUTOPILOT, f"--listen-metrics-urls=http://127.0.0.1:{port}"])
+    cluster.start_new(2, args=[*QUICK, "--snapshot-count=5", "--snapshot-catchup-entries=1"])
+    old_id = members(victim)[victim.peer_url]["ID"]
+    victim.wipe()
+    for node in cluster.running() * 10:
+        wait_for("a write", lambda node=node: node.try_put("kept", "v"))
+    victim.allow_stalls().env["ENGRAM_STALL_PATH"] = "snap/tmp"
+    victim.stall_file.touch()
+    victim.start(wait=False)
+    wait_for("the leader's db to hang", victim.stall_file.read_text)
+
+    assert not any(passes(port, READY, "curl") for _ in range(STARTUP_PROBES))
+    assert any(passes(port, READY) for _ in range(STARTUP_PROBES))
+    assert passes(port, "/livez") and not any(passes(port, READY) for _ in range(STARTUP_PROBES))
+    victim.stall_file.unlink()
+    await_replacement(cluster, victim, old_id)
