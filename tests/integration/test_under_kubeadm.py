@@ -38,3 +38,26 @@ def test_a_long_replacement_passes_the_startup_probe_but_is_not_ready(cluster: C
     assert passes(port, "/livez") and not any(passes(port, READY) for _ in range(STARTUP_PROBES))
     victim.stall_file.unlink()
     await_replacement(cluster, victim, old_id)
+
+
+def test_an_older_copy_of_the_member_directory_loses_no_write(cluster: Cluster, tmp_path: Path) -> None:
+    holder, (victim, behind) = three(cluster).leader(), cluster.followers()
+    old_id = members(victim)[victim.peer_url]["ID"]
+    folder = Path(victim.data_dir, "member")
+    victim.pause()
+    shutil.copytree(folder, tmp_path / "older")
+    victim.resume()
+    behind.kill()
+    wait_for("a write", lambda: holder.try_put("acknowledged", "v"))
+    holder.kill()
+
+    shutil.rmtree(folder)  # as kubeadm does when an upgrade fails
+    shutil.copytree(tmp_path / "older", folder)
+    wait_for("the member to end", victim.died)
+    # These two would be a quorum without the write.
+    behind.start(wait=False)
+    await_line(victim.start(wait=False), "autopilot cannot replace this member yet")
+    holder.start(wait=False)
+    await_replacement(cluster, victim, old_id)
+    assert victim.get("acknowledged")["count"] == "1"
+    cluster.check_equal()

@@ -9,6 +9,8 @@
 #include "base/log.h"
 #include "base/status.h"
 #include "host.h"
+#include "member/lost_log.h"
+#include "member/stored_log.h"
 #include "wal/scan.h"
 
 namespace engram {
@@ -20,7 +22,7 @@ constexpr uint64_t kChecksPerMemoryMeasure = 10;
 
 struct DataWatch {
   member::DataPaths paths;
-  const wal::Log& log;
+  member::Member& watched;
   std::unique_ptr<base::File> wal_dir;  // open, so that no other directory gets its inode
   prometheus::Gauge& missing;
   prometheus::Gauge& db_disk_free;
@@ -38,19 +40,36 @@ struct DataWatch {
     measure(paths.wal_dir, wal_disk_free);
   }
 
+  // One that cannot be read may be a copy that is still being made.
+  bool MayBeOwnOlderLog() const {
+    const auto scan = wal::ValidSnapshotRecords(base::PosixFiles(), paths.wal_dir);
+    if (!scan.ok() || !scan->has_metadata) return true;
+    // Only a restore writes a snapshot from before the first leader's term.
+    const bool restored = !scan->snapshots.empty() && scan->snapshots.back().term == 1;
+    return scan->metadata.node_id == watched.id() && !restored;
+  }
+
+  // Only this process knows that the copy lacks what it has acknowledged. With it, the member could
+  // elect a leader that lacks those writes too.
+  absl::Status NoteReplacedLog() const {
+    const std::string what = paths.wal_dir + " was replaced while this member was running";
+    if (watched.membership()->Voters().size() == 1 || !MayBeOwnOlderLog())
+      return absl::FailedPreconditionError(what + "; the next start uses the files that are there now");
+    absl::Status lost = member::LostLogError(what + ", by a copy that may lack acknowledged writes");
+    RETURN_IF_ERROR(base::Annotate(member::RememberLostLog(watched.options(), lost), what));
+    return lost;
+  }
+
   // Other errors prove nothing, and those of a failing disk reach the member by its own writes.
   void Check() {
     MeasureDisks();
     if (++checks % kChecksPerMemoryMeasure == 0) MeasureMemory();
     base::Files& files = base::PosixFiles();
-    const uint64_t written = log.end().sequence;  // first, since a cut may follow the listing
+    const uint64_t written = watched.wal().end().sequence;  // first, since a cut may follow the listing
     const auto segments = wal::ListSegments(files, paths.wal_dir);
     if (segments.ok() && !segments->empty() && !wal_dir->IsInPlace().value_or(true) &&
         base::Exists(files, paths.wal_dir)) {
-      return fatal(base::MakeStatus(absl::StatusCode::kFailedPrecondition,
-                                    "{} was replaced while this member was running; the next "
-                                    "start uses the files that are there now",
-                                    paths.wal_dir));
+      return fatal(NoteReplacedLog());
     }
 
     const bool lacks_log = segments.ok() ? segments->empty() || segments->back().sequence < written
@@ -70,8 +89,8 @@ struct DataWatch {
 }  // namespace
 
 absl::StatusOr<std::unique_ptr<Repeating>> WatchDataFiles(
-    const member::DataPaths& paths, const wal::Log& log, base::Metrics& metrics,
-    std::function<void(const absl::Status&)> fatal) {
+    member::Member& member, base::Metrics& metrics, std::function<void(const absl::Status&)> fatal) {
+  const member::DataPaths paths = member::PathsOf(member.options());
   ASSIGN_OR_RETURN(std::unique_ptr<base::File> wal_dir, base::PosixFiles().Open(paths.wal_dir, {}));
   prometheus::Gauge& missing =
       metrics.Gauge("engram_data_files_missing", "1 if the db file or the WAL is not at its path.");
@@ -80,7 +99,7 @@ absl::StatusOr<std::unique_ptr<Repeating>> WatchDataFiles(
                          {{"disk", disk}});
   };
   DataWatch watch{.paths = paths,
-                  .log = log,
+                  .watched = member,
                   .wal_dir = std::move(wal_dir),
                   .missing = missing,
                   .db_disk_free = disk_free("db"),

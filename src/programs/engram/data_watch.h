@@ -7,16 +7,15 @@
 
 #include "absl/status/statusor.h"
 #include "base/metrics.h"
-#include "member/stored_log.h"
+#include "member/member.h"
 #include "repeating.h"
-#include "wal/log.h"
 
 namespace engram {
 
 // Logs and exports that the db or the WAL is gone. Calls `fatal` if another WAL has taken the place
-// of the member's. `log` and `metrics` outlive the result.
+// of the member's; an older copy of its own also counts as a lost log. `member` and `metrics` outlive
+// the result.
 absl::StatusOr<std::unique_ptr<Repeating>> WatchDataFiles(
-    const member::DataPaths& paths, const wal::Log& log, base::Metrics& metrics,
-    std::function<void(const absl::Status&)> fatal);
+    member::Member& member, base::Metrics& metrics, std::function<void(const absl::Status&)> fatal);
 
 }  // namespace engram

@@ -338,8 +338,7 @@ absl::Status Server::Start() {
   RETURN_IF_ERROR(OpenMember());
   // It may lead from now on, but serves no client until it has been defragmented and checked.
   p.member->lessor().HoldAll();
-  ASSIGN_OR_RETURN(p.data_watch, WatchDataFiles(member::PathsOf(*p.member_options), p.member->wal(),
-                                                p.metrics, fatal_));
+  ASSIGN_OR_RETURN(p.data_watch, WatchDataFiles(*p.member, p.metrics, fatal_));
   p.scrubber = std::make_unique<Scrubber>(*p.member, config_.scrub_interval, *damage_, p.metrics);
   api::ApiOptions api_options = ApiOptionsOf(config_, auth_options);
   if (config_.autopilot) {
