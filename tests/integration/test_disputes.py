@@ -149,10 +149,11 @@ def cause_dispute(cluster: Cluster) -> tuple[Node, Node, Node]:
 @pytest.mark.slow
 def test_a_copy_of_a_disputed_db_gets_no_vote_by_a_restart(cluster: Cluster) -> None:
     _, right, third = start_dispute(cluster)
-    assert third.start().get("k3")["kvs"][0]["value"] == b64("precious-X")
-    third.stop()
-    third.start(wait=False)
-    wait_for("its verdict", lambda: third.says("not serving clients: a peer has other data"))
+    for _ in ("gets the db", "starts on it"):
+        third.start(wait=False)
+        wait_for("its verdict", lambda: third.says("not serving clients: a peer has other data"))
+        assert b"precious-X" in third.db.read_bytes() and not third.try_status()
+        third.stop()
     assert right.get("k3")["kvs"][0]["value"] == b64("precious-3") and not right.says("closing etcd server")
 
 

@@ -3,18 +3,19 @@ import contextlib
 import gzip
 import http.client
 import re
+import socket
 import struct
 from pathlib import Path
 
 import pytest
-import raw_grpc
 from harness.cluster import Node
-from raw_grpc import field
+from raw_grpc import DATA, END_HEADERS, END_STREAM, HEADERS, RST_STREAM, SETTINGS, WINDOW_UPDATE, field, frame, head_and_message
 
 MIB = 1 << 20
 # Such requests run on every I/O loop at once, under a cap of 256 MiB.
 GROWTH_MAX = 96 * MIB
 FRAME_BYTES = 16384
+INITIAL_WINDOW_SIZE = 4
 
 
 def peak(node: Node) -> int:
@@ -49,13 +50,27 @@ def test_json(member: Node, chunked: bool) -> None:
 
 
 def is_refused(node: Node, method: str, message: bytes, compressed: bool) -> bool:
-    head, body = raw_grpc.head_and_message(method, message)
+    head, body = head_and_message(method, message)
     if compressed:
         packed = gzip.compress(message, 1)
         head, body = head + b"\0\x0dgrpc-encoding\x04gzip", struct.pack(">BI", 1, len(packed)) + packed
-    frames = raw_grpc.frame(raw_grpc.HEADERS, raw_grpc.END_HEADERS, 1, head)
-    frames += b"".join(raw_grpc.frame(raw_grpc.DATA, 0, 1, body[at:at + FRAME_BYTES]) for at in range(0, len(body), FRAME_BYTES))
-    return not raw_grpc.exchange(node, frames + raw_grpc.frame(raw_grpc.DATA, raw_grpc.END_STREAM, 1), [1])[0]
+    windows = [65535, 65535]  # of the connection and the stream
+    with socket.create_connection(("127.0.0.1", node.client_port), timeout=120) as connection, connection.makefile("rb") as incoming:
+        connection.sendall(b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n" + frame(SETTINGS, 0, 0) + frame(HEADERS, END_HEADERS, 1, head))
+        while True:
+            while size := min(*windows, len(body), FRAME_BYTES):
+                connection.sendall(frame(DATA, END_STREAM if size == len(body) else 0, 1, body[:size]))
+                body, windows = body[size:], [window - size for window in windows]
+            length, kind, flags, stream = struct.unpack(">IBBI", b"\0" + incoming.read(9))
+            payload = incoming.read(length)
+            assert kind != RST_STREAM
+            if kind == DATA or (kind == HEADERS and flags & END_STREAM):
+                return bool(kind == HEADERS)
+            if kind == WINDOW_UPDATE:
+                windows[stream] += int.from_bytes(payload, "big")
+            if kind == SETTINGS and not flags:
+                windows[1] += dict(struct.iter_unpack(">HI", payload)).get(INITIAL_WINDOW_SIZE, 65535) - 65535
+                connection.sendall(frame(SETTINGS, 1, 0))
 
 
 def nested(depth: int) -> bytes:
@@ -76,7 +91,7 @@ def test_grpc(member: Node, compressed: bool) -> None:
                 field(2, field(4, field(2, field(1, b"")) * 100) * 5000),  # the parts merge
                 field(2, field(4, field(2, field(4, empty * 100)) * 100)) * 100,
                 nested(6000)]
-    for number, message in enumerate(messages + [empty * 30 * MIB] * compressed):
+    for number, message in enumerate([*messages, empty * 30 * MIB]):
         assert is_refused(member, "KV/Txn", message, compressed), number
         assert peak(member) - before < GROWTH_MAX, number
     member.put("still", "serving")

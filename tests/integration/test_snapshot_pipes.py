@@ -9,7 +9,8 @@ from harness.cluster import Node
 
 
 def save(member: Node, path: Path) -> bytes:
-    return subprocess.run([f"{BIN}/engramctl", f"--endpoints={member.endpoint}", "snapshot", "save", path], stdout=subprocess.PIPE, check=True, timeout=120).stdout
+    command = [f"{BIN}/engramctl", f"--endpoints={member.endpoint}", "snapshot", "save", str(path)]
+    return subprocess.run(command, stdout=subprocess.PIPE, check=True, timeout=120).stdout
 
 
 def is_whole(snapshot: bytes) -> bool:

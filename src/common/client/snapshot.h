@@ -56,8 +56,8 @@ absl::StatusOr<SnapshotResult> SaveSnapshot(Client& client, base::Files& files,
                                             const std::string& path,
                                             const SnapshotOptions& options);
 
-// Hands the bytes to `write` as they come, and checks them at the end. Errors as above, and those of
-// `write`, which has by then got a part of the snapshot.
+// Hands the bytes to `write` as they come, and checks them at the end. Errors as above, and those
+// of `write`, which has by then got a part of the snapshot.
 absl::StatusOr<SnapshotResult> StreamSnapshot(
     Client& client, const std::function<absl::Status(std::string_view)>& write,
     const SnapshotOptions& options);

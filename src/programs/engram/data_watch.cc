@@ -54,8 +54,10 @@ struct DataWatch {
   absl::Status NoteReplacedLog() const {
     const std::string what = paths.wal_dir + " was replaced while this member was running";
     if (watched.membership()->Voters().size() == 1 || !MayBeOwnOlderLog())
-      return absl::FailedPreconditionError(what + "; the next start uses the files that are there now");
-    absl::Status lost = member::LostLogError(what + ", by a copy that may lack acknowledged writes");
+      return absl::FailedPreconditionError(what +
+                                           "; the next start uses the files that are there now");
+    absl::Status lost =
+        member::LostLogError(what + ", by a copy that may lack acknowledged writes");
     RETURN_IF_ERROR(base::Annotate(member::RememberLostLog(watched.options(), lost), what));
     return lost;
   }
@@ -65,7 +67,8 @@ struct DataWatch {
     MeasureDisks();
     if (++checks % kChecksPerMemoryMeasure == 0) MeasureMemory();
     base::Files& files = base::PosixFiles();
-    const uint64_t written = watched.wal().end().sequence;  // first, since a cut may follow the listing
+    const uint64_t written =
+        watched.wal().end().sequence;  // first, since a cut may follow the listing
     const auto segments = wal::ListSegments(files, paths.wal_dir);
     if (segments.ok() && !segments->empty() && !wal_dir->IsInPlace().value_or(true) &&
         base::Exists(files, paths.wal_dir)) {
@@ -89,7 +92,8 @@ struct DataWatch {
 }  // namespace
 
 absl::StatusOr<std::unique_ptr<Repeating>> WatchDataFiles(
-    member::Member& member, base::Metrics& metrics, std::function<void(const absl::Status&)> fatal) {
+    member::Member& member, base::Metrics& metrics,
+    std::function<void(const absl::Status&)> fatal) {
   const member::DataPaths paths = member::PathsOf(member.options());
   ASSIGN_OR_RETURN(std::unique_ptr<base::File> wal_dir, base::PosixFiles().Open(paths.wal_dir, {}));
   prometheus::Gauge& missing =

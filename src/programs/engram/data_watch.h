@@ -13,8 +13,8 @@
 namespace engram {
 
 // Logs and exports that the db or the WAL is gone. Calls `fatal` if another WAL has taken the place
-// of the member's; an older copy of its own also counts as a lost log. `member` and `metrics` outlive
-// the result.
+// of the member's; an older copy of its own also counts as a lost log. `member` and `metrics`
+// outlive the result.
 absl::StatusOr<std::unique_ptr<Repeating>> WatchDataFiles(
     member::Member& member, base::Metrics& metrics, std::function<void(const absl::Status&)> fatal);
 

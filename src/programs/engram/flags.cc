@@ -388,7 +388,7 @@ std::vector<Flag> MakeFlags() {
        "Minimum TLS version: TLS1.2 (default) or TLS1.3."},
       {"tls-max-version", FlagType::kString, String(M(tls_max_version)), "", kSecurity,
        "Maximum TLS version: TLS1.2 or TLS1.3 (default: the newest)."},
-      {"cors", FlagType::kUrlList, Origins(M(cors)), "", kSecurity, 
+      {"cors", FlagType::kUrlList, Origins(M(cors)), "", kSecurity,
        "Origins allowed by CORS (default: all, but none on plain loopback)."},
       {"host-whitelist", FlagType::kStringList, List(M(host_whitelist)), "", kSecurity,
        "Host headers accepted on plain HTTP."},

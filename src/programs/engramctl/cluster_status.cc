@@ -244,7 +244,8 @@ std::string ClusterStatusText(const std::vector<MemberReport>& reports) {
                            prefix.empty() ? "all prefixes" : MemberText(prefix));
     }
     if (report.refuses_growth && report.refused_prefixes.empty())
-      notes += fmt::format("{}: autopilot refuses growth; 'engramctl top' shows what grows\n", name);
+      notes +=
+          fmt::format("{}: autopilot refuses growth; 'engramctl top' shows what grows\n", name);
     for (const auto& [action, time] : report.actions) {
       notes += fmt::format("{}: autopilot's last {} was at {}\n", name, MemberText(action),
                            base::Rfc3339(time, 0));

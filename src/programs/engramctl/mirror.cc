@@ -295,8 +295,10 @@ absl::Status Mirror::Commit(std::vector<pb::RequestOp> ops, int64_t revision) {
   if (revision != 0 && keeps_position_) {
     pb::PutRequest& put = *ops.emplace_back().mutable_request_put();
     put.set_key(PositionKey());
-    put.set_value(FormatPosition(
-        {.cluster_id = cluster_id_, .revision = revision, .prefix = options_.prefix, .written = written_}));
+    put.set_value(FormatPosition({.cluster_id = cluster_id_,
+                                  .revision = revision,
+                                  .prefix = options_.prefix,
+                                  .written = written_}));
   }
   for (auto op = ops.begin(); op != ops.end();) {
     pb::TxnRequest request;

@@ -124,7 +124,9 @@ int RunSave(const Invocation& invocation) {
     Info("completed snapshot read; closing");
   };
   const absl::StatusOr<client::SnapshotResult> result =
-      IsWrittenInPlace(path) ? SaveInPlace(*session.client, path, options) : client::SaveSnapshot(*session.client, base::PosixFiles(), path, options);
+      IsWrittenInPlace(path)
+          ? SaveInPlace(*session.client, path, options)
+          : client::SaveSnapshot(*session.client, base::PosixFiles(), path, options);
   bar.End();
   if (!result.ok()) {
     // What the server refused carries its code here, unlike everywhere else.

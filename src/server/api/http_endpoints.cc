@@ -205,7 +205,8 @@ bool ClientHttp::PassesStartupProbe(const net::HttpExchange& exchange,
       past_startup_probe_.exchange(true)) {
     return false;
   }
-  LOG_WARN("the start takes long; passing the kubelet's startup probe, so that it is not cut short");
+  LOG_WARN(
+      "the start takes long; passing the kubelet's startup probe, so that it is not cut short");
   return true;
 }
 

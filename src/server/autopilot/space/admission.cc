@@ -23,7 +23,8 @@ constexpr double kNearlyFullRatio = 0.95;
 // another application no session. Kubernetes' other leased keys are events, which often run away.
 bool IsRegistration(const member::PutView& put) {
   if (put.key.starts_with(mvcc::kKubernetesPrefix))
-    return put.key.starts_with("/registry/masterleases/") || put.key.starts_with("/registry/leases/");
+    return put.key.starts_with("/registry/masterleases/") ||
+           put.key.starts_with("/registry/leases/");
   return put.lease != 0 && std::ssize(put.key) + std::ssize(put.value) <= kSmallWriteBytes;
 }
 

@@ -28,13 +28,14 @@ class ActionCounter {
   prometheus::Gauge& last_;
 };
 
-// Returns what logs and metrics call `prefix`. Only Kubernetes' are named, since they end before the
-// name of any object; other keys may hold secrets anywhere, and are all "(other)". The text is
+// Returns what logs and metrics call `prefix`. Only Kubernetes' are named, since they end before
+// the name of any object; other keys may hold secrets anywhere, and are all "(other)". The text is
 // printable ASCII, with \xNN for other bytes, blanks, quotes and backslashes.
 std::string PrefixText(std::string_view prefix);
 
 // Returns the series of the largest prefixes and of the refused ones, in Prometheus's text format.
 // They come and go, which those of base::Metrics cannot.
-std::string PrefixMetrics(const std::vector<mvcc::PrefixUsage>& usage, const PrefixSet& refused_prefixes);
+std::string PrefixMetrics(const std::vector<mvcc::PrefixUsage>& usage,
+                          const PrefixSet& refused_prefixes);
 
 }  // namespace space
