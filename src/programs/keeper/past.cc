@@ -4,15 +4,19 @@
 #include <fmt/format.h>
 
 #include <algorithm>
+#include <limits>
 #include <optional>
 #include <utility>
 
+#include "base/status.h"
 #include "commands.h"
+#include "history/versions.h"
 #include "kube/yaml_text.h"
 #include "large_buffers.h"
 #include "object_flags.h"
 #include "ops/command_target.h"
 #include "text/escape.h"
+#include "text/format.h"
 #include "text/times.h"
 #include "undelete/rules.h"
 
@@ -51,7 +55,12 @@ constexpr FlagSpec kHistoryFlags[] = {
     {.name = "limit",
      .type = FlagType::kUint,
      .default_value = "100",
-     .help = "of an object, show this many of the newest changes"}};
+     .help = "of an object, show this many of the newest changes"},
+    {.name = "until", .type = FlagType::kUint, .help = "leave out the changes after this revision"},
+    {.name = "all", .type = FlagType::kBool, .help = "also list an object's status updates"},
+    {.name = "show",
+     .type = FlagType::kStringList,
+     .help = "the revision of an object's version to print whole, or of two to compare: A,B"}};
 
 // Nothing if the command is about etcd keys. Only flags on the command line turn it to objects: a
 // variable that is set for another command must not change the output of an old script.
@@ -203,38 +212,67 @@ int RunDiff(const Invocation& invocation) {
   return Fail(result->outcome);
 }
 
+// Only snapshots tell of some changes, and do not say when they were made.
+std::string WhenText(const history::HistoryEntry& entry) {
+  const catalog::Seen& seen = entry.change.seen;
+  if (!entry.in_snapshot_only) return TimeText(seen.to);
+  if (!entry.change.deleted || seen.from == catalog::Time(0)) return "before " + TimeText(seen.to);
+  return fmt::format("{} to {}", TimeText(seen.from), TimeText(seen.to));
+}
+
 std::string KeyHistoryText(const Session& session, const history::HistoryResult& result) {
   std::vector<std::vector<std::string>> rows = {{"REVISION", "TIME", "CHANGE", "SIZE", "BY LEASE"}};
   for (const history::HistoryEntry& entry : result.entries) {
     const restore::Change& change = entry.change;
-    rows.push_back({std::to_string(change.revision), TimeText(change.seen.to),
+    rows.push_back({std::to_string(change.revision),
+                    change.deleted ? WhenText(entry) : TimeText(change.seen.to),
                     history::ChangeName(change), change.deleted ? "" : SizeText(change.bytes),
                     change.lease == 0 ? "" : fmt::format("{:x}", change.lease)});
   }
-  const restore::Change& last = result.entries.back().change;
-  if (!last.deleted) return Table(rows);
+  const history::HistoryEntry& last = result.entries.back();
+  if (!last.change.deleted || last.point_before == 0) return Table(rows);
   changes::CommandTarget target = ops::TargetOf(session.context());
   if (const std::string& timeline = session.flags().String("timeline"); !timeline.empty()) {
     target.flags.insert(target.flags.end(), {"--timeline", timeline});
   }
   return Table(rows) + fmt::format("`{} --at {} {}{}` shows what was deleted\n",
-                                   changes::CommandLine(target, "get", ""), last.revision - 1,
+                                   changes::CommandLine(target, "get", ""), last.point_before,
                                    result.key.starts_with('-') ? "-- " : "",
                                    text::ShellQuote(result.key));
 }
 
+std::string VersionsText(const engramctl::FlagSet& flags, const history::HistoryResult& result) {
+  std::string diffs;
+  std::vector<std::vector<std::string>> rows = {{"REVISION", "TIME", "CHANGE", "BY", "WHAT"}};
+  size_t folded = 0;
+  for (const history::HistoryEntry& entry : result.entries) {
+    if (entry.routine && !flags.Bool("all")) {
+      ++folded;
+      continue;
+    }
+    const restore::Change& change = entry.change;
+    const std::string lacking =
+        entry.skipped == 0
+            ? ""
+            : fmt::format(" (after {} that the backups lack)",
+                          text::Counted(static_cast<uint64_t>(entry.skipped), "version"));
+    rows.push_back({std::to_string(change.revision), WhenText(entry), history::ChangeName(change),
+                    entry.manager, entry.summary + lacking});
+    diffs += fmt::format("revision {}, {}: {}{}{}{}\n{}\n", change.revision, WhenText(entry),
+                         history::ChangeName(change), entry.manager.empty() ? "" : " by ",
+                         text::Escape(entry.manager), lacking, entry.diff);
+  }
+  std::string out = flags.Bool("diff") ? diffs : Table(rows);
+  if (folded == 0) return out;
+  return out +
+         fmt::format("({} not shown; --all shows them)\n", text::Counted(folded, "status update"));
+}
+
 std::string ObjectHistoryText(const Session& session, const history::HistoryResult& result,
                               const kube::ObjectKey& key) {
-  std::string out;
-  std::vector<std::vector<std::string>> rows = {{"REVISION", "TIME", "CHANGE", "WHAT"}};
-  for (const auto& [change, summary, diff, routine, in_snapshot_only] : result.entries) {
-    const std::string time = (in_snapshot_only ? "before " : "") + TimeText(change.seen.to);
-    rows.push_back({std::to_string(change.revision), time, history::ChangeName(change), summary});
-    out += fmt::format("revision {}, {}: {}\n{}\n", change.revision, time,
-                       history::ChangeName(change), diff);
-  }
-  if (!session.flags().Bool("diff")) out = Table(rows);
-  if (!result.entries.back().change.deleted) return out;
+  std::string out = VersionsText(session.flags(), result);
+  const history::HistoryEntry& last = result.entries.back();
+  if (!last.change.deleted) return out;
 
   changes::CommandTarget target = ops::TargetOf(session.context());
   for (const char* flag : {"timeline", "encryption-config", "etcd-prefix"}) {
@@ -242,8 +280,44 @@ std::string ObjectHistoryText(const Session& session, const history::HistoryResu
       target.flags.insert(target.flags.end(),
                           {fmt::format("--{}", flag), session.flags().String(flag)});
   }
-  return out + fmt::format("`{}` shows how to bring it back\n",
-                           changes::CommandLine(target, "undelete", kube::ShellName(key)));
+  // Undelete finds a deletion by itself only in the archive.
+  return out +
+         fmt::format("`{}` shows how to bring it back\n",
+                     changes::CommandLine(
+                         target, "undelete",
+                         kube::ShellName(key) + (last.in_snapshot_only && last.point_before > 0
+                                                     ? fmt::format(" --at {}", last.point_before)
+                                                     : "")));
+}
+
+// Prints the one version that --show names, or the difference between its two.
+int ShowVersions(const Session& session, const ops::Backups& backups,
+                 const std::optional<kube::ObjectKey>& key) {
+  const engramctl::FlagSet& flags = session.flags();
+  if (!key.has_value()) {
+    return Fail(kUsage,
+                "--show needs a Kubernetes object as TYPE/NAME; `get --at` shows an etcd key");
+  }
+  std::vector<history::VersionName> versions;
+  for (const std::string& typed : flags.List("show")) {
+    const auto revision = text::ParseRevision(typed);
+    if (!revision.ok()) return Fail(kUsage, base::Message(revision.status()));
+    if (!revision->has_value() || versions.size() == 2) {
+      return Fail(kUsage,
+                  "--show: give one or two of the revisions that `history` lists, as A or A,B");
+    }
+    versions.push_back({flags.String("timeline"), **revision});
+  }
+  if (versions.size() == 2) {
+    const auto result = history::DiffVersions(session.context(), backups, *key, versions[0],
+                                              versions[1], ObjectOptionsOf(flags));
+    if (!result.ok()) return Fail(result.status());
+    return Print(session, history::ToJson(*result), [&] { return DifferencesText(*result); });
+  }
+  const auto object =
+      history::GetVersion(session.context(), backups, *key, versions[0], ObjectOptionsOf(flags));
+  if (!object.ok()) return Fail(object.status());
+  return Print(session, *object, [&] { return kube::ToYaml(*object); });
 }
 
 int RunHistory(const Invocation& invocation) {
@@ -255,14 +329,21 @@ int RunHistory(const Invocation& invocation) {
   const ops::Context context = session.context();
   const auto backups = ops::OpenBackups(context);
   if (!backups.ok()) return Fail(backups.status());
-  const auto result = history::History(context, *backups,
-                                       {.name = session.words[0],
-                                        .ns = NamespaceOnCommandLine(flags),
-                                        .timeline = flags.String("timeline"),
-                                        .limit = flags.Uint("limit"),
-                                        .with_diffs = flags.Bool("diff"),
-                                        .options = ObjectOptionsOf(flags)});
+  const bool shows = flags.Changed("show") && !flags.List("show").empty();
+  const auto result = history::History(
+      context, *backups,
+      {.name = session.words[0],
+       .ns = NamespaceOnCommandLine(flags),
+       .timeline = flags.String("timeline"),
+       .until = flags.Changed("until")
+                    ? static_cast<int64_t>(std::min<uint64_t>(flags.Uint("until"),
+                                                              std::numeric_limits<int64_t>::max()))
+                    : 0,
+       .limit = flags.Uint("limit"),
+       .with_diffs = flags.Bool("diff"),
+       .options = ObjectOptionsOf(flags)});
   if (!result.ok()) return Fail(result.status());
+  if (shows) return ShowVersions(session, *backups, result->object);
   Print(session, history::ToJson(*result), [&]() -> std::string {
     if (result->entries.empty()) return "";
     return result->object.has_value() ? ObjectHistoryText(session, *result, *result->object)

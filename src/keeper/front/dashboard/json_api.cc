@@ -7,6 +7,7 @@
 #include <charconv>
 #include <chrono>
 #include <exception>
+#include <limits>
 #include <nlohmann/json.hpp>
 #include <set>
 #include <utility>
@@ -24,6 +25,8 @@
 #include "history/objects.h"
 #include "history/past.h"
 #include "history/undelete.h"
+#include "history/versions.h"
+#include "kube/yaml_text.h"
 #include "net/http.h"
 #include "ops/command_target.h"
 #include "ops/drill.h"
@@ -81,6 +84,11 @@ struct Call {
     const auto [end, error] = std::from_chars(typed.data(), typed.data() + typed.size(), number);
     if (error == std::errc() && end == typed.data() + typed.size()) return number;
     return ops::Failure(ops::kUsage, name + ": use a whole number");
+  }
+  // 0: it is not given.
+  absl::StatusOr<int64_t> Revision(const std::string& name) const {
+    ASSIGN_OR_RETURN(const size_t number, Number(name, 0));
+    return static_cast<int64_t>(std::min<size_t>(number, std::numeric_limits<int64_t>::max()));
   }
   changes::CommandTarget Target() const { return ops::TargetOf(context); }
   // For a list, in which what is missing would pass for what never was.
@@ -205,15 +213,26 @@ absl::StatusOr<Json> GetChanges(const Call& call) {
   return ToJson(result);
 }
 
-// The command that brings back the version before `entry`.
-std::string UndoOfVersion(const changes::CommandTarget& target,
-                          const history::HistoryResult& history, const restore::Change& change) {
-  if (!change.deleted && change.version == 1) return "";
+// Nothing for a key that holds no Kubernetes object.
+absl::StatusOr<std::optional<kube::ObjectKey>> ObjectOfCall(const Call& call) {
+  if (call.Text("key").empty())
+    return ops::Failure(ops::kUsage, "key is missing: give an etcd key");
+  return kube::ParseKey(call.Text("key"));
+}
+
+absl::StatusOr<kube::ObjectKey> RequiredObject(const Call& call) {
+  ASSIGN_OR_RETURN(const std::optional<kube::ObjectKey> object, ObjectOfCall(call));
+  if (object.has_value()) return *object;
+  return ops::Failure(ops::kUsage,
+                      "key holds no Kubernetes object, and other values are not shown");
+}
+
+// The point that `undelete --at` takes to undo the entry; 0: there is none.
+int64_t UndoPoint(const history::HistoryResult& history, const history::HistoryEntry& entry) {
   // At its own revision the object is gone, so undelete looks for where its deletion began.
-  if (change.deleted && history.object.has_value()) {
-    return changes::UndeleteCommand(target, history.key, change.revision);
-  }
-  return changes::UndoCommand(target, {.first_revision = change.revision, .key = history.key});
+  const bool searches = entry.change.deleted && history.object.has_value() &&
+                        !entry.in_snapshot_only && entry.point_before == entry.change.revision - 1;
+  return searches ? entry.change.revision : entry.point_before;
 }
 
 absl::StatusOr<Json> GetHistory(const Call& call) {
@@ -222,14 +241,14 @@ absl::StatusOr<Json> GetHistory(const Call& call) {
                                   .timeline = call.Text("timeline"),
                                   .limit_keys = true,
                                   .with_diffs = true};
-  if (request.name.empty()) return ops::Failure(ops::kUsage, "key is missing: give an etcd key");
-  request.object = kube::ParseKey(request.name);
+  ASSIGN_OR_RETURN(request.object, ObjectOfCall(call));
+  ASSIGN_OR_RETURN(request.until, call.Revision("until"));
   ASSIGN_OR_RETURN(const size_t limit, call.Number("limit", kVersionsByDefault));
   request.limit = std::min(limit, kVersionsMax);
   ASSIGN_OR_RETURN(history::HistoryResult history,
                    history::History(call.context, call.backups, request));
-  const bool more = history.entries.size() >= request.limit && request.limit < kVersionsMax;
   if (history.entries.size() > request.limit) {
+    history.more = true;
     history.entries.erase(history.entries.begin(),
                           history.entries.end() - static_cast<std::ptrdiff_t>(request.limit));
   }
@@ -240,18 +259,57 @@ absl::StatusOr<Json> GetHistory(const Call& call) {
       request.timeline != timelines.back().Name()) {
     target.flags.insert(target.flags.end(), {"--timeline", request.timeline});
   }
-  Json out = {
-      {"name", changes::NameOf(history.key)}, {"versions", ToJson(history)}, {"more", more}};
+  Json out = {{"name", changes::NameOf(history.key)},
+              {"versions", ToJson(history)},
+              {"more", history.more}};
   for (size_t i = 0; i < history.entries.size(); ++i) {
-    std::string undo = UndoOfVersion(target, history, history.entries[i].change);
-    if (history.entries[i].in_snapshot_only) out["versions"][i]["in_snapshot_only"] = true;
-    if (!undo.empty()) out["versions"][i]["undo"] = std::move(undo);
+    const int64_t at = UndoPoint(history, history.entries[i]);
+    if (at == 0) continue;
+    out["versions"][i]["undo_at"] = at;
+    out["versions"][i]["undo"] =
+        history.entries[i].change.deleted
+            ? changes::UndeleteCommand(target, history.key, at)
+            : changes::UndoCommand(target, {.first_revision = at + 1, .key = history.key});
   }
   if (history.object.has_value()) {
     out["object"] = kube::TypeAndName(*history.object);
     out["namespace"] = history.object->ns;
   }
   return out;
+}
+
+absl::StatusOr<Json> GetObject(const Call& call) {
+  ASSIGN_OR_RETURN(const kube::ObjectKey key, RequiredObject(call));
+  ASSIGN_OR_RETURN(const int64_t version, call.Revision("version"));
+  if (version != 0) {
+    if (!call.Text("at").empty()) return ops::Failure(ops::kUsage, "give at or version, not both");
+    ASSIGN_OR_RETURN(const Json object, history::GetVersion(call.context, call.backups, key,
+                                                            {call.Text("timeline"), version}, {}));
+    return Json{{"revision", version}, {"yaml", kube::ToYaml(object)}};
+  }
+  ASSIGN_OR_RETURN(
+      const history::GetResult found,
+      history::Get(call.context, call.backups,
+                   {.point = {.at = call.Point("at", "latest"), .timeline = call.Text("timeline")},
+                    .name = kube::TypeAndName(key),
+                    .ns = key.ns}));
+  if (found.object_key != key) {
+    return ops::Failure(ops::kUsage, "another key has the name of this object: give its version");
+  }
+  return Json{{"revision", found.revision}, {"yaml", kube::ToYaml(found.object)}};
+}
+
+absl::StatusOr<Json> GetDiff(const Call& call) {
+  ASSIGN_OR_RETURN(const kube::ObjectKey key, RequiredObject(call));
+  history::VersionName from{call.Text("from_timeline")}, to{call.Text("to_timeline")};
+  ASSIGN_OR_RETURN(from.revision, call.Revision("from"));
+  ASSIGN_OR_RETURN(to.revision, call.Revision("to"));
+  if (from.revision == 0 || to.revision == 0) {
+    return ops::Failure(ops::kUsage, "give from and to, the revisions of two versions");
+  }
+  ASSIGN_OR_RETURN(const history::DiffResult result,
+                   history::DiffVersions(call.context, call.backups, key, from, to, {}));
+  return Json{{"summary", result.differences[0].summary}, {"diff", result.differences[0].diff}};
 }
 
 // Without a kubeconfig it only plans.
@@ -291,7 +349,9 @@ constexpr Route kRoutes[] = {
     {"sizes", GetSizes, "", true},
     {"changes", GetChanges, "since until timeline namespace kind deleted all limit", true},
     {"search", GetSearch, "text since timeline", true},
-    {"history", GetHistory, "key timeline limit", true},
+    {"history", GetHistory, "key timeline limit until", true},
+    {"object", GetObject, "key at version timeline", true},
+    {"diff", GetDiff, "key from from_timeline to to_timeline", true},
     {"undelete", GetUndelete, "object namespace at since until timeline", true},
 };
 

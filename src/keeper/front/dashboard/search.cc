@@ -5,6 +5,7 @@
 #include <algorithm>
 #include <map>
 #include <nlohmann/json.hpp>
+#include <optional>
 #include <sstream>
 #include <tuple>
 #include <utility>
@@ -20,21 +21,33 @@
 #include "config/units.h"
 #include "history/objects.h"
 #include "history/records.h"
+#include "kube/names.h"
 #include "ops/point.h"
 #include "restore/past.h"
 
 namespace dashboard {
 namespace {
 
+// Whether kubectl takes `word` for the type of the key's object, as "ns" or "svc".
+bool IsShortName(const std::string& word, std::string_view key) {
+  const std::optional<kube::ObjectKey> object = kube::ParseKey(key);
+  const kube::Resource* type =
+      object.has_value() ? kube::BuiltinResource(object->group, object->resource) : nullptr;
+  return type != nullptr && std::ranges::count(type->short_names, word) > 0;
+}
+
 // The keys that match, as of the records that were added so far.
 class Matches {
  public:
   explicit Matches(std::vector<std::string> words) : words_(std::move(words)) {}
 
+  // What the timelines before it have stays, marked as theirs.
+  void BeginTimeline(const catalog::Timeline& timeline) { timeline_ = timeline; }
+
   // Until a snapshot's records say otherwise, no key exists.
   void BeginSnapshot() {
     for (auto& [key, match] : matches_) {
-      if (match.exists) match = {.exists = false};
+      if (match.exists && match.timeline == timeline_) match = {.timeline = timeline_};
     }
   }
 
@@ -43,12 +56,12 @@ class Matches {
     if (!matches_.contains(key)) {
       const std::string text = config::LowerCase(key + " " + changes::NameOf(key));
       if (!std::ranges::all_of(words_, [&](const std::string& word) {
-            return text.find(word) != std::string::npos;
+            return text.find(word) != std::string::npos || IsShortName(word, key);
           })) {
         return;
       }
     }
-    matches_[key] = {.exists = !event.deleted, .time = event.time};
+    matches_[key] = {.exists = !event.deleted, .time = event.time, .timeline = timeline_};
     if (matches_.size() > kKeptMax) DropTheWorseHalf();
   }
 
@@ -56,7 +69,9 @@ class Matches {
     nlohmann::json listed = nlohmann::json::array();
     for (const std::string& key : BestKeys(kSearchMatchesMax)) {
       const Match& match = matches_.at(key);
-      nlohmann::json one = {{"name", changes::NameOf(key)}, {"exists", match.exists}};
+      nlohmann::json one = {{"name", changes::NameOf(key)},
+                            {"exists", match.exists && match.timeline == timeline_}};
+      if (match.timeline != timeline_) one["earlier_timeline"] = match.timeline.Name();
       restore::PutBytes(one, "key", key);
       if (match.time != catalog::Time(0)) one["time"] = base::Rfc3339(match.time);
       listed.push_back(std::move(one));
@@ -67,7 +82,8 @@ class Matches {
  private:
   struct Match {
     bool exists = false;
-    catalog::Time time{0};  // of its last change; 0: unknown
+    catalog::Time time{0};       // of its last change; 0: unknown
+    catalog::Timeline timeline;  // the newest one that has it
   };
   static constexpr size_t kKeptMax = 4 * kSearchMatchesMax;
 
@@ -95,6 +111,7 @@ class Matches {
 
   const std::vector<std::string> words_;
   std::map<std::string, Match> matches_;
+  catalog::Timeline timeline_;  // that is being read
 };
 
 absl::StatusOr<std::vector<std::string>> SearchWords(const std::string& text) {
@@ -122,20 +139,10 @@ const catalog::Object& FirstSnapshot(const catalog::Parts& parts, const catalog:
   return *first;
 }
 
-}  // namespace
-
-absl::StatusOr<nlohmann::json> Search(const ops::Context& context, const ops::Backups& backups,
-                                      const SearchRequest& request) {
-  ASSIGN_OR_RETURN(std::vector<std::string> words, SearchWords(request.text));
-  ASSIGN_OR_RETURN(const catalog::Target since,
-                   ops::ParseRangeEnd(context, request.since, "since"));
-  ASSIGN_OR_RETURN(const catalog::Timeline timeline,
-                   history::FindTimeline(backups, request.timeline));
-  const catalog::Parts parts = catalog::PartsOf(backups.inventory(), timeline);
-  if (parts.fulls.empty()) return ops::Failure(ops::kGap, "this timeline has no snapshot");
+absl::Status SearchTimeline(const ops::Context& context, const ops::Backups& backups,
+                            const catalog::Parts& parts, const catalog::Target& since,
+                            Matches& matches) {
   const catalog::Object& first = FirstSnapshot(parts, since);
-
-  Matches matches(std::move(words));
   ops::RecordingFetcher fetcher(context, backups);
   const changes::FetchSegment fetch = history::SegmentFetcher(context, fetcher);
   const auto add = [&](const changes::Event& event) { matches.Add(event); };
@@ -175,6 +182,42 @@ absl::StatusOr<nlohmann::json> Search(const ops::Context& context, const ops::Ba
         "the archive lacks some of this range, so what existed only between two snapshots may be "
         "missing");
   }
+  return absl::OkStatus();
+}
+
+}  // namespace
+
+absl::StatusOr<nlohmann::json> Search(const ops::Context& context, const ops::Backups& backups,
+                                      const SearchRequest& request) {
+  ASSIGN_OR_RETURN(std::vector<std::string> words, SearchWords(request.text));
+  ASSIGN_OR_RETURN(const catalog::Target since,
+                   ops::ParseRangeEnd(context, request.since, "since"));
+  ASSIGN_OR_RETURN(const catalog::Timeline last, history::FindTimeline(backups, request.timeline));
+  std::vector<catalog::Timeline> timelines = {last};
+  if (request.timeline.empty()) timelines = backups.inventory().timelines;
+  const auto parts_of = [&](const catalog::Timeline& timeline) {
+    return catalog::PartsOf(backups.inventory(), timeline);
+  };
+  std::erase_if(timelines, [&](const auto& timeline) { return parts_of(timeline).fulls.empty(); });
+  if (timelines.empty()) return ops::Failure(ops::kGap, "there is no snapshot to search");
+  if (std::ssize(timelines) > kSearchTimelinesMax) {
+    timelines.erase(timelines.begin(), timelines.end() - kSearchTimelinesMax);
+    context.messages.Warn(fmt::format(
+        "only the newest {} timelines were searched; choose an earlier one to search it",
+        kSearchTimelinesMax));
+  }
+
+  Matches matches(std::move(words));
+  for (const catalog::Timeline& timeline : timelines) {
+    matches.BeginTimeline(timeline);
+    const absl::Status searched =
+        SearchTimeline(context, backups, parts_of(timeline), since, matches);
+    if (searched.ok()) continue;
+    if (timeline == last || absl::IsCancelled(searched)) return searched;
+    context.messages.Warn(fmt::format("the earlier timeline {} was not searched in full: {}",
+                                      timeline.Name(), base::Message(searched)));
+  }
+  matches.BeginTimeline(last);
   return matches.Json();
 }
 

@@ -14,14 +14,16 @@ namespace dashboard {
 
 inline constexpr size_t kSearchTextBytesMax = 512;
 inline constexpr size_t kSearchMatchesMax = 200;
+inline constexpr int kSearchTimelinesMax = 8;
 
 struct SearchRequest {
   std::string text;      // words; a key matches if it has each of them, in any case
   std::string since;     // what was deleted earlier may be left out; as for `changes`
-  std::string timeline;  // empty: the current one
+  std::string timeline;  // empty: the newest ones
 };
 
-// Reads the last snapshot before `since` and all that follows it. Memory is bounded.
+// Of each timeline, reads the last snapshot before `since` and all that follows it. Memory is
+// bounded.
 absl::StatusOr<nlohmann::json> Search(const ops::Context& context, const ops::Backups& backups,
                                       const SearchRequest& request);
 

@@ -115,6 +115,7 @@ absl::StatusOr<restore::Histories> LoadNewestHistories(const Context& context,
   size_t hit_count = 0, batch = std::min(query.values_max, kFirstBatchHits);
   const std::vector<std::string> keys(query.keys.begin(), query.keys.end());
   const auto on_hit = [&](const catalog::Range& hit) -> absl::StatusOr<bool> {
+    if (hit.first > query.last_revision) return true;
     ++hit_count;
     hits.push_back(hit);
     if (hits.size() < batch) return true;

@@ -12,6 +12,7 @@
 #include "catalog/coverage.h"
 #include "catalog/windows.h"
 #include "history/histories.h"
+#include "history/versions.h"
 #include "kube/diff.h"
 #include "ops/command_target.h"
 #include "text/escape.h"
@@ -179,7 +180,8 @@ void DescribeVersions(const Context& context, ObjectReader& reader, const Histor
                       const kube::ObjectKey& key, std::vector<restore::Change> changes,
                       HistoryResult* result) {
   const size_t first = changes.size() - std::min(changes.size(), request.limit);
-  if (first > 0) context.messages.Note("older changes are not shown; --limit shows more");
+  result->more = first > 0;
+  if (result->more) context.messages.Note("older changes are not shown; --limit shows more");
   ReadFailures failures(context);
   nlohmann::json previous;  // null: absent or unreadable
   for (size_t i = first - std::min<size_t>(first, 1); i < changes.size(); ++i) {
@@ -197,6 +199,7 @@ void DescribeVersions(const Context& context, ObjectReader& reader, const Histor
       failures.Add(current.status());
       entry.summary = "(cannot be read)";
     } else if (created || !before.is_null()) {
+      SetAuthor(i > 0 ? &changes[i - 1] : nullptr, before, *current, &entry);
       reader.Conceal(before, *current);
       if (!created && !change.deleted) {
         const std::vector<kube::FieldChange> fields = kube::Compare(before, *current);
@@ -397,9 +400,12 @@ absl::StatusOr<HistoryResult> History(const Context& context, const Backups& bac
     context.messages.Note(
         "this is the current timeline; --timeline shows an earlier one, as `windows` names them");
   }
-  ASSIGN_OR_RETURN(ObjectReader reader, ObjectReader::Open(context, backups, request.options));
+  ObjectOptions options = request.options;
+  options.show_managed_fields = true;  // for SetAuthor; summaries and diffs omit them
+  ASSIGN_OR_RETURN(ObjectReader reader, ObjectReader::Open(context, backups, options));
   const bool may_be_key = !request.object.has_value() && request.ns.empty();
   restore::HistoryQuery query{.timeline = timeline};
+  if (request.until != 0) query.last_revision = request.until;
   restore::Histories histories;
   if (may_be_key) query.keys = {request.name};
 
@@ -426,19 +432,26 @@ absl::StatusOr<HistoryResult> History(const Context& context, const Backups& bac
     ASSIGN_OR_RETURN(histories, LoadNewestHistories(context, backups, query, key));
     // The pass may have ended early, and an etcd key is shown whole.
     if (may_be_key && builtin && histories[key].size() >= query.values_max) {
-      ASSIGN_OR_RETURN(
-          restore::Histories literal,
-          LoadHistories(context, backups, {.timeline = timeline, .keys = {request.name}}));
+      ASSIGN_OR_RETURN(restore::Histories literal,
+                       LoadHistories(context, backups,
+                                     {.timeline = timeline,
+                                      .keys = {request.name},
+                                      .last_revision = query.last_revision}));
       if (!literal.empty()) histories = std::move(literal);
     }
   }
 
   NoteEndOfBackups(context, backups.inventory(), timeline);
   HistoryResult result{.key = request.name};
+  const auto complete = [&] {
+    if (request.until == 0) AddDeletionBetweenSnapshots(context, backups, timeline, &result);
+    SetPointsBefore(backups.inventory(), timeline, &result);
+  };
   if (object.has_value() && !(may_be_key && histories.contains(request.name))) {
     result = {.key = reader.EtcdKey(*object), .object = object};
     DescribeVersions(context, reader, request, *object, std::move(histories[result.key]), &result);
     MarkSnapshotVersions(backups.inventory(), timeline, &result.entries);
+    complete();
     if (result.entries.empty()) {
       context.messages.Note(fmt::format("the backups hold no version of {}",
                                         text::Escape(kube::DisplayName(*object))));
@@ -455,6 +468,7 @@ absl::StatusOr<HistoryResult> History(const Context& context, const Backups& bac
                     "the time shown",
                     count, count == 1 ? "is" : "are"));
   }
+  complete();
   if (!result.entries.empty()) return result;
   context.messages.Note(
       fmt::format("no key matches {}: history takes a whole key or TYPE/NAME; `{}` lists the "
@@ -471,16 +485,20 @@ const char* ChangeName(const restore::Change& change) {
 
 nlohmann::json ToJson(const HistoryResult& result) {
   nlohmann::json json = nlohmann::json::array();
-  for (const auto& [change, summary, diff, routine, in_snapshot_only] : result.entries) {
+  for (const HistoryEntry& entry : result.entries) {
+    const restore::Change& change = entry.change;
     json.push_back({{"revision", change.revision},
                     {"not_before", base::Rfc3339(change.seen.from)},
                     {"not_after", base::Rfc3339(change.seen.to)},
                     {"change", ChangeName(change)},
                     {"bytes", change.bytes},
                     {"lease", change.lease}});
-    if (result.object.has_value()) json.back()["summary"] = summary;
-    if (!diff.empty()) json.back()["diff"] = diff;
-    if (routine) json.back()["routine"] = true;
+    if (result.object.has_value()) json.back()["summary"] = entry.summary;
+    if (!entry.diff.empty()) json.back()["diff"] = entry.diff;
+    if (entry.routine) json.back()["routine"] = true;
+    if (entry.in_snapshot_only) json.back()["in_snapshot_only"] = true;
+    if (!entry.manager.empty()) json.back()["manager"] = entry.manager;
+    if (entry.skipped > 0) json.back()["skipped"] = entry.skipped;
   }
   return json;
 }

@@ -86,6 +86,7 @@ struct HistoryRequest {
   std::string ns;
   std::optional<kube::ObjectKey> object;  // instead of the two above
   std::string timeline;
+  int64_t until = 0;        // not 0: later revisions are left out
   size_t limit = 100;       // of an object's changes, the newest
   bool limit_keys = false;  // of an etcd key too, older changes may be left out
   bool with_diffs = false;
@@ -98,12 +99,16 @@ struct HistoryEntry {
   std::string diff;
   bool routine = false;           // it changes only the status and the like
   bool in_snapshot_only = false;  // so it may be much older than `change.seen.to`
+  std::string manager;            // the field manager that made it, not escaped; empty: unknown
+  int64_t skipped = 0;            // versions right before it that the backups lack
+  int64_t point_before = 0;       // a restore point with the version before; 0: there is none
 };
 struct HistoryResult {
   std::string key;
   std::optional<kube::ObjectKey> object;
   std::vector<HistoryEntry> entries;  // oldest first
   absl::Status outcome;               // a version could not be read
+  bool more = false;                  // `limit` has left out older entries
 };
 absl::StatusOr<HistoryResult> History(const Context& context, const Backups& backups,
                                       const HistoryRequest& request);

@@ -41,13 +41,18 @@ absl::StatusOr<catalog::Target> ParseTargetText(const Context& context, const st
   return catalog::Target(time);
 }
 
-std::string InGapText(const catalog::InHole& gap) {
-  std::string message = fmt::format("revision {} is in a gap ({}–{}: {}).", gap.revision,
-                                    gap.hole.first_revision, gap.hole.last_revision, gap.hole.why);
+std::string InGapText(const catalog::InHole& gap, const catalog::Target& target) {
+  const auto* const time = std::get_if<catalog::Time>(&target);
+  std::string message = fmt::format(
+      "{} is in a gap ({}{}–{}: {}).",
+      time != nullptr ? text::TimeText(*time) : fmt::format("revision {}", gap.revision),
+      time != nullptr ? "revisions " : "", gap.hole.first_revision, gap.hole.last_revision,
+      gap.hole.why);
   std::vector<std::string> nearest;
   for (const auto& neighbour : {gap.below, gap.above}) {
     if (!neighbour.has_value()) continue;
-    nearest.push_back(fmt::format("{} ({})", neighbour->revision, text::TimeText(neighbour->time)));
+    // Without its fraction, the time may be in the gap as well.
+    nearest.push_back(fmt::format("{} ({})", neighbour->revision, base::Rfc3339(neighbour->time)));
   }
   if (!nearest.empty())
     message += fmt::format("\n  nearest restorable: {}", fmt::join(nearest, " or "));
@@ -178,9 +183,9 @@ absl::StatusOr<catalog::RestorePoint> PointOrFailure(
   const catalog::Inventory repaired = catalog::WithoutDamage(inventory);
   const auto intact = catalog::Find(repaired, target, timeline);
   const bool only_damage = intact.ok() && std::holds_alternative<catalog::RestorePoint>(*intact);
-  return Failure(only_damage ? kDamaged : kGap, found.ok()
-                                                    ? InGapText(std::get<catalog::InHole>(*found))
-                                                    : std::string(base::Message(found.status())));
+  return Failure(only_damage ? kDamaged : kGap,
+                 found.ok() ? InGapText(std::get<catalog::InHole>(*found), target)
+                            : std::string(base::Message(found.status())));
 }
 
 absl::StatusOr<catalog::RestorePoint> SettleTime(const Context& context, const Backups& backups,

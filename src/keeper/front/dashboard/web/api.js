@@ -9,8 +9,8 @@ if (given !== null) {
 }
 
 // The keeper words its messages for the command line. Quotations and whole commands stay as they are.
-const FIELDS = {'--since': '“From”', '--until': '“To”', '--timeline': 'timeline', 'add --timeline': 'choose timeline'};
-const inPageWords = (text) => text.replace(/`[^`]*`|"[^"]*"|engram-keeper .*|(?:add )?--timeline\b|--since\b|--until\b/g, (found) => FIELDS[found] ?? found);
+const FIELDS = {'--since': '“From”', '--until': '“To”', '--at': 'revision', '--timeline': 'timeline', 'add --timeline': 'choose timeline'};
+const inPageWords = (text) => text.replace(/`[^`]*`|"[^"]*"|engram-keeper .*|(?:add )?--timeline\b|--(?:since|until|at)\b/g, (found) => FIELDS[found] ?? found);
 
 // Resolves to {result, warnings, notes}. Rejects with an Error whose message is for people.
 export async function get(path, parameters, signal) {

@@ -2,8 +2,8 @@
 import {badge, command, field, fill, h, headline, lazy, link, show, submitTo, warnings} from './dom.js';
 import {countText, parseTime, plural, timeText} from './format.js';
 import {keepAnswer} from './live.js';
-import {TONES, undeletePlan} from './object.js';
 import {timelineField, timelineOptions} from './timeline-picker.js';
+import {TONES, undeletePlan} from './version.js';
 
 const RANGES = {'15m': '15 minutes', '1h': 'hour', '6h': '6 hours', '24h': '24 hours'};
 

@@ -121,7 +121,7 @@ export async function show(element, load) {
 }
 
 // A disclosure that loads its content when it is first opened.
-export function lazy(summary, load) {
+export function lazy(summary, load, open = false) {
   const body = h('.stack.tight');
-  return h('details', {ontoggle: () => body.firstChild || show(body, load)}, h('summary', summary), body);
+  return h('details', {open, ontoggle: () => body.firstChild || show(body, load)}, h('summary', summary), body);
 }

@@ -1,41 +1,89 @@
-// One object's versions with their diffs, and the plan of an undelete.
-import {badge, command, fill, h, headline, lazy, link, show, warnings} from './dom.js';
-import {parseTime, sizeText, timeText} from './format.js';
+// One object's past: how it looked at a time, and its versions, across timelines.
+import {failure, field, fill, h, headline, lazy, link, loading, show, warnings} from './dom.js';
+import {plural} from './format.js';
 import {keepAnswer} from './live.js';
+import {timelineOptions} from './timeline-picker.js';
+import {versionItem, whenText, wholeObject} from './version.js';
 
-export const TONES = {created: 'good', changed: 'plain', deleted: 'bad'};
-const LINE_TONES = {'+': '.good', '-': '.bad', '@': '.muted'};
-const OPEN_DIFFS = 3;
+const OPEN_AT_FIRST = 3;
+const [FIRST_LIMIT, LATER_LIMIT] = [50, 200];
+// Loading goes on by itself until it has found so many changes, or made so many requests.
+const CHANGES_WANTED = 5, REQUESTS_MAX = 8;
 
-export function undeletePlan({result: plan, warnings: texts}) {
-  return [warnings(texts), h('pre.diff.wrapped', plan.text.trimEnd().split('\n').map((line) => h(line.includes('WARNING') ? 'span.warn' : 'span', line.trim()))),
-    h('p.small.muted', 'From the backups alone. Add ', h('code', '--kubeconfig FILE'), ' to the command to compare with the cluster, and then ', h('code', '--yes'), '.')];
+function timeForm({cluster, api, parameters}) {
+  const result = h('.stack.tight');
+  const input = field('Time or revision', {name: 'at', required: true, value: parameters.at ?? '', placeholder: 'yesterday 14:00, 10m ago, latest, or a revision'});
+  const ask = (at) => {
+    history.replaceState(null, '', link(cluster, 'object', {...parameters, at}));
+    show(result, async () => {
+      // A time tells its timeline.
+      const response = await api('object', {key: parameters.key, at, timeline: /^\d+$/.test(at) && parameters.timeline});
+      return [h('p.small.muted', `At revision ${response.result.revision} of the cluster:`), wholeObject(response)];
+    });
+  };
+  if (parameters.at) ask(parameters.at);
+  return [h('form', {onsubmit: (event) => {
+    event.preventDefault();
+    ask(input.lastChild.value.trim());
+  }}, h('.row.fields', input, h('button.primary', 'Show it as it was'))), result];
 }
 
-const diffView = (diff) => h('pre.diff', {tabindex: 0}, diff.trimEnd().split('\n').map((line) => h(`span${LINE_TONES[line[0]] ?? ''}`, line)));
+// Items for `added`, the newest of which comes first. Each run of status updates is folded into one.
+function foldedItems(page, added, versions) {
+  const runs = [];
+  for (const version of added) {
+    if (version.routine && runs.at(-1)?.[0].routine) runs.at(-1).push(version);
+    else runs.push([version]);
+  }
+  const opened = versions.filter((version) => !version.routine).slice(0, OPEN_AT_FIRST);
+  const item = (version) => versionItem(page, version, versions, opened.includes(version));
+  return runs.map((run) => (!run[0].routine ? item(run[0])
+    : h('li.across', lazy(`${plural(run.length, 'status update')}, the last ${run[0].in_snapshot_only ? '' : 'at '}${whenText(run[0])}`, () => h('ol.entries', run.map(item))))));
+}
 
-function drawObject({cluster, api, parameters: {key, timeline, limit}}, root) {
+function drawObject(page, root, timelines) {
+  const {cluster, api, parameters: {key, timeline}} = page;
+  const options = timelineOptions(timelines);
+  const first = Math.max(0, options.findIndex(([name]) => name === timeline));
   const title = h('div', headline(null, key, 'History, newest first.'));
-  const list = h('section.card.stack', {'aria-label': 'Versions'});
-  fill(root, title, list);
-  show(list, async () => {
-    const {result: history, warnings: texts} = await api('history', {key, timeline, limit});
-    fill(title, headline(null, history.name, history.object ? 'History, newest first. The data of Secrets is hidden.' : 'History, newest first. Values of plain keys are not shown.'));
-    const opened = history.versions.filter((version) => version.diff && !version.routine).slice(-OPEN_DIFFS);
-    const item = (version) => h('li',
-      h('time', {datetime: version.not_after}, version.in_snapshot_only && 'before ', timeText(parseTime(version.not_after))),
-      badge(TONES[version.change], version.change),
-      h('.stack',
-        h('p', version.summary && [h('span.what', version.summary), ' '],
-          h('span.small.muted', `revision ${version.revision}`, version.change !== 'deleted' && `, ${sizeText(version.bytes)}`)),
-        version.diff && h('details', {open: opened.includes(version)}, h('summary', 'Diff'), diffView(version.diff)),
-        version.undo && !version.routine && (version.change === 'deleted' ? command(version.undo) : h('details', h('summary', 'Revert to the version before'), command(version.undo))),
-        version.change === 'deleted' && history.object && lazy('Undelete plan', async () =>
-          undeletePlan(await api('undelete', {object: history.object, namespace: history.namespace, at: version.revision, timeline})))));
-    return [warnings(texts), history.versions.length > 0 && h('ol.entries', history.versions.reverse().map(item)),
-      history.more && h('p.small', h('a', {href: link(cluster, 'object', {key, timeline, limit: history.versions.length * 4})}, 'Show older versions')),
-      history.versions.length === 0 && h('p', 'The backups hold no version of it.')];
-  });
+  const asItWas = h('section.card.stack', {'aria-label': 'As it was'});
+  const [problems, list, end] = [h('.stack'), h('ol.entries'), h('.stack.tight')];
+  fill(root, title, asItWas, h('section.card.stack', {'aria-label': 'Versions'}, problems,
+    first > 0 && h('p.small', 'This begins in an earlier timeline. ', h('a', {href: link(cluster, 'object', {key})}, 'Begin with the current one')), list, end));
+
+  const versions = [], texts = new Set();
+  let at = first, until;  // where the next versions are
+
+  // Returns how many of them are more than a status update.
+  const loadNext = async () => {
+    const [name, label] = options[at];
+    const {result: history, warnings: more} = await api('history', {key, timeline: name, until, limit: until ? LATER_LIMIT : FIRST_LIMIT});
+    const {object, namespace} = history;
+    fill(title, headline(null, history.name, `History, newest first. ${object ? 'The data of Secrets is hidden.' : 'Values of plain keys are not shown.'}`));
+    if (object && !asItWas.firstChild) fill(asItWas, timeForm(page));
+    more.forEach((text) => texts.add(text));
+    fill(problems, warnings([...texts]));
+
+    const added = history.versions.reverse().map((version) => ({...version, object, namespace, timeline: name}));
+    versions.push(...added);
+    if (added.length > 0 && !until && at > first) list.append(h('li.across', h('h3', `Before a break in history, in the timeline of ${label}`)));
+    list.append(...foldedItems(page, added, versions));
+    [at, until] = history.more ? [at, added.at(-1).revision - 1] : [at + 1, undefined];
+    return added.filter((version) => !version.routine).length;
+  };
+
+  const loadOlder = async () => {
+    fill(end, loading());
+    let failed;
+    try {
+      for (let found = 0, requests = 0; found < CHANGES_WANTED && requests < REQUESTS_MAX && at < options.length; requests++) found += await loadNext();
+    } catch (error) {
+      failed = failure(error);
+    }
+    fill(end, failed, at < options.length ? h('div', h('button', {type: 'button', onclick: loadOlder}, failed ? 'Try again' : 'Show older versions'))
+      : h('p.muted', versions.length > 0 ? 'The backups hold no older version.' : 'The backups hold no version of it.'));
+  };
+  loadOlder();
 }
 
-export const objectPage = (page) => keepAnswer(page, (root) => drawObject(page, root));
+export const objectPage = (page) => keepAnswer(page, (root, timelines) => drawObject(page, root, timelines));

@@ -1,0 +1,107 @@
+"""`history` of an object: who changed it, each version whole, and what only snapshots tell."""
+import json
+import re
+import shlex
+
+import pytest
+import yaml
+from generated_history import Workload, deployment, kube_object, secret
+from rig import HOLE, OK, USAGE, b64
+
+
+def test_any_version_is_shown_whole_or_against_any_other(new_rig):
+    r = new_rig("engram")
+    workload = Workload(r.client, 1)
+    oldest = workload.write([deployment("shop", "web", 1)])
+    first_password = workload.write([secret("shop", "db", "hunter2")])
+    r.client.compact(r.client.put("/a", "1"))  # so that neither is a restore point
+    r.keeper.start()
+    second = workload.write([deployment("shop", "web", 2)])
+    for ready in range(11):
+        workload.write([deployment("shop", "web", 2, ready=ready + 10)])
+    newest = workload.write([deployment("shop", "web", 3, ready=20)])
+    r.keeper.archived(second_password := workload.write([secret("shop", "db", "hunter3")]))
+    web = ("history", "deploy/web", "-n", "shop")
+
+    text = r.keeper.ok(*web).out
+    assert [int(line.split()[0]) for line in text.splitlines()[1:-1]] == [oldest, second, newest] and "(11 status updates not shown" in text
+    assert len(r.keeper.ok(*web, "--all").out.splitlines()) == 1 + 14 == 1 + len(r.keeper.json(*web))
+    assert [one["revision"] for one in r.keeper.json(*web, "--until", str(second), "--limit", "1")] == [second]
+    assert not any("manager" in one for one in r.keeper.json(*web))
+
+    assert yaml.safe_load(r.keeper.ok(*web, "--show", str(oldest)).out)["spec"] == json.loads(deployment("shop", "web", 1)[1])["spec"]
+    assert r.keeper.ok(*web, "--show", str(second)).out == r.keeper.ok("get", *web[1:], "--at", str(second)).out
+    assert re.search(r"^- .*web:1.1\n\+ .*web:1.3$", r.keeper.ok(*web, "--show", f"{oldest},{newest}").out, re.M)
+    for shown in (first_password, f"{first_password},{second_password}"):
+        run = r.keeper.ok("history", "secret/db", "-n", "shop", "--show", str(shown))
+        assert "(hidden" in run.out and b64("hunter") not in run.out + run.err
+
+    assert "no version" in r.keeper.fails(HOLE, *web, "--show", str(second_password)).err
+    for wrong in ("soon", "1,2,3"):
+        r.keeper.fails(USAGE, *web, "--show", wrong)
+    r.keeper.fails(USAGE, "history", "/a", "--show", "4")
+
+
+def test_without_an_archive_a_deletion_has_an_interval_and_a_change_no_author(new_rig):
+    r = new_rig("engram", segment=0)
+    workload = Workload(r.client, 1)
+
+    def settings(value):
+        entry = {"manager": f"\x1b[2Jtool-{value}", "operation": "Update", "time": f"2026-01-01T00:00:0{value}Z"}
+        return kube_object("ConfigMap", "shop", "settings", metadata={"managedFields": [entry]}, data={"a": str(value)})
+
+    def snapshot():
+        r.client.put("/other", "")
+        r.client.compact(revision := r.client.put("/other", ""))
+        r.keeper.ok("backup")
+        return revision
+
+    workload.write([kube_object("Namespace", "", "shop"), settings(1)])
+    snapshot()
+    workload.write([settings(2)])
+    workload.write([settings(3)])
+    snapshot()
+    last_with_it = snapshot()
+    words = ("history", "configmap/settings", "-n", "shop")
+    assert [one["change"] for one in r.keeper.json(*words)] == ["created", "changed"]
+    workload.write([(settings(3)[0], None)])
+    first_without = snapshot()
+    snapshot()
+
+    created, changed, deleted = r.keeper.json(*words)
+    assert created["manager"] == "\x1b[2Jtool-1" and "manager" not in changed and changed["skipped"] == 1
+    taken = {one["last_revision"]: one["last_seen"] for one in r.keeper.json("list")}
+    assert deleted["change"] == "deleted" and deleted["in_snapshot_only"] and changed["not_after"] < deleted["not_before"] <= taken[last_with_it]
+    assert deleted["not_after"] == taken[first_without]
+    text = r.keeper.ok(*words).out
+    assert "\x1b" not in text + r.keeper.ok(*words, "--diff").out and f"--at {last_with_it}" in text
+    plan = r.keeper.plain(*shlex.split(re.search(r"`engram-keeper (.*)` shows", text)[1]))
+    assert plan.code == OK and "configmap/settings" in plan.out, plan
+
+
+@pytest.mark.slow
+def test_each_change_that_a_real_api_server_wrote_has_its_manager(member, keeper, api_server, tmp_path):
+    keeper.start()
+
+    def apply(manager, replicas, *flags):
+        wanted = json.loads(deployment("default", "web", 1)[1])
+        del wanted["status"], wanted["metadata"]["uid"]
+        wanted["spec"]["replicas"] = replicas
+        (tmp_path / "web.json").write_text(json.dumps(wanted))
+        api_server.kubectl("apply", "--server-side", f"--field-manager={manager}", *flags, "-f", str(tmp_path / "web.json"))
+
+    apply("helm", 1)
+    apply("helm", 2)
+    api_server.kubectl("set", "image", "deploy/web", "web=web:2")
+    api_server.kubectl("set", "image", "deploy/web", "web=web:3")
+    for replicas in (5, 6):
+        api_server.kubectl("scale", "deploy/web", f"--replicas={replicas}")
+    api_server.kubectl("patch", "deploy/web", "--subresource=status", "--field-manager=controller", "--type=merge", "-p", '{"status": {"replicas": 6}}')
+    api_server.kubectl("label", "deploy/web", "a=b")
+    api_server.kubectl("label", "deploy/web", "a-")
+    apply("argo", 7, "--force-conflicts")
+    api_server.kubectl("delete", "deploy/web")
+    keeper.archived(int(member.put("/last", "")["header"]["revision"]))
+
+    assert [one.get("manager") for one in keeper.json("history", "deploy/web")] == [
+        "helm", "helm", "kubectl-set", "kubectl-set", "kubectl", "kubectl", "controller", "kubectl-label", None, "argo", None]
