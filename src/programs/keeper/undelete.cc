@@ -29,6 +29,9 @@ constexpr FlagSpec kUndeleteFlags[] = {
     {.name = "revert",
      .type = FlagType::kBool,
      .help = "overwrite the object if it exists; without --at, undo its last change"},
+    {.name = "change",
+     .type = FlagType::kUint,
+     .help = "with --revert: undo only the change of this revision, and keep the later ones"},
     {.name = "prune",
      .type = FlagType::kBool,
      .help = "with --revert: delete what was added since"},
@@ -59,15 +62,20 @@ constexpr FlagSpec kUndeleteFlags[] = {
     kEtcdPrefixFlag,
 };
 
+std::string UndeleteSourceText(const history::UndeleteResult& result) {
+  if (result.change != 0) return fmt::format("Reverting the change of revision {}", result.change);
+  return result.range ? fmt::format("Restoring what was deleted in revisions {} to {}",
+                                    result.first_revision, result.last_revision)
+                      : fmt::format("Restoring the state at revision {}", result.first_revision);
+}
+
 std::string UndeleteText(const history::UndeleteResult& result, bool each_object) {
   std::string out;
   if (result.deletion.has_value()) {
     out = fmt::format("Deletion began {} (revision {}). ", TimeText(result.deletion->time),
                       result.deletion->revision);
   }
-  out += result.range ? fmt::format("Restoring what was deleted in revisions {} to {}",
-                                    result.first_revision, result.last_revision)
-                      : fmt::format("Restoring the state at revision {}", result.first_revision);
+  out += UndeleteSourceText(result);
   out += result.server.empty() ? ".\n" : fmt::format(" on {}.\n", text::Escape(result.server));
   out += undelete::Describe(result.report, {.applied = result.applied, .each_object = each_object});
 
@@ -89,6 +97,10 @@ int RunUndelete(const Invocation& invocation) {
       opened != kOk)
     return opened;
   const engramctl::FlagSet& flags = session.flags();
+  // Zero would revert the last change instead.
+  if (Given(flags, "change") && static_cast<int64_t>(flags.Uint("change")) <= 0) {
+    return Fail(kUsage, "--change: give a revision that `history` lists");
+  }
   const ops::Context context = session.context();
   const auto backups = ops::OpenBackups(context);
   if (!backups.ok()) return Fail(backups.status());
@@ -105,6 +117,7 @@ int RunUndelete(const Invocation& invocation) {
                          .excluded = flags.List("exclude"),
                          .into_namespace = flags.String("into-namespace"),
                          .revert = flags.Bool("revert"),
+                         .change = static_cast<int64_t>(flags.Uint("change")),
                          .prune = flags.Bool("prune"),
                          .replace = flags.Bool("replace"),
                          .unstick = flags.Bool("unstick"),

@@ -90,6 +90,8 @@ def test_an_object_is_shown_as_it_was_with_who_changed_it(site):
     items.first.get_by_label("The other version").select_option(label=items.first.locator("option").last.inner_text())
     items.first.get_by_text(f"From revision {oldest} ").wait_for()
     assert re.search(r"^- .*web:1.1\n\+ .*web:1.3$", items.first.locator("pre").last.inner_text(), re.M)
+    items.first.get_by_text("Revert only this change").click()
+    items.first.get_by_text("image web:1.3 -> web:1.2").wait_for()
     settled(page, "object-compared")
     for command in page.locator(".command code").all_text_contents():
         runs(keeper, command)

@@ -6,7 +6,7 @@ import shlex
 import pytest
 import yaml
 from generated_history import Workload, deployment, kube_object, secret
-from rig import HOLE, OK, USAGE, b64
+from rig import HOLE, OK, UNSAFE, USAGE, b64
 
 
 def test_any_version_is_shown_whole_or_against_any_other(new_rig):
@@ -105,3 +105,52 @@ def test_each_change_that_a_real_api_server_wrote_has_its_manager(member, keeper
 
     assert [one.get("manager") for one in keeper.json("history", "deploy/web")] == [
         "helm", "helm", "kubectl-set", "kubectl-set", "kubectl", "kubectl", "controller", "kubectl-label", None, "argo", None]
+
+
+def test_one_change_is_reverted_unless_a_later_one_touched_its_field(new_fake_kube):
+    kube = new_fake_kube()
+    kube.add("Secret", "db", data={"a": b64("hunter1"), "b": b64("hunter1")})
+    changes = [kube.edit("Secret", "db", {"data": {name: b64(value)}})["metadata"]["resourceVersion"]
+               for name, value in (("a", "hunter2"), ("b", "hunter2"), ("b", "hunter3"))]
+    kube.archive()
+    revert = ("undelete", "secret/db", "-n", "shop", "--revert", "--kubeconfig", kube.kubeconfig(), "--change")
+
+    runs = [kube.keeper.fails(UNSAFE, *revert, changes[1], "--yes"), kube.keeper.ok(*revert, changes[0])]
+    assert f"revision {changes[2]} also touched data.b" in runs[0].out and "Nothing was changed" in runs[1].out and kube.writes == []
+    runs += [kube.keeper.ok(*revert, changes[0], "--yes") for _ in range(2)]
+    assert kube.get("Secret", "db")["data"] == {"a": b64("hunter1"), "b": b64("hunter3")} and len(kube.writes) == 1
+    assert "undone already" in runs[-1].out and not any(b64("hunter") in run.out + run.err for run in runs)
+
+    kube.keeper.stop()
+    kube.edit("Secret", "db", {"data": {"b": b64("hunter4")}})
+    assert "that the backups do not have" in kube.keeper.fails(UNSAFE, *revert, changes[2], "--yes").out
+    for wrong in (["0"], [str(int(changes[0]) - 1)], [changes[0], "--at", "2"]):
+        kube.keeper.fails(USAGE, *revert, *wrong)
+    kube.keeper.fails(HOLE, *revert, "2")
+    assert len(kube.writes) == 1
+
+
+@pytest.mark.slow
+def test_the_middle_change_of_three_managers_is_reverted_on_a_real_api_server(member, keeper, api_server, tmp_path):
+    keeper.start()
+
+    def apply(manager, **spec):
+        (tmp_path / "part.json").write_text(json.dumps({"apiVersion": "apps/v1", "kind": "Deployment", "metadata": {"name": "web"}, "spec": spec}))
+        return json.loads(api_server.kubectl("apply", "--server-side", f"--field-manager={manager}", "-f", str(tmp_path / "part.json"), "-o", "json"))
+
+    def release(number):
+        spec = json.loads(deployment("default", "web", number)[1])["spec"]
+        return apply("helm", selector=spec["selector"], template=spec["template"])
+
+    release(1)
+    middle = release(2)["metadata"]["resourceVersion"]
+    api_server.kubectl("set", "env", "deploy/web", "A=1")
+    keeper.archived(int(apply("controller", minReadySeconds=5)["metadata"]["resourceVersion"]))
+
+    keeper.ok("undelete", "deploy/web", "--revert", "--change", middle, "--kubeconfig", str(api_server.kubeconfig), "--yes")
+    spec = json.loads(api_server.kubectl("get", "deploy/web", "-o", "json"))["spec"]
+    (container,) = spec["template"]["spec"]["containers"]
+    assert (container["image"], container["env"], spec["minReadySeconds"]) == ("web:1.1", [{"name": "A", "value": "1"}], 5)
+    keeper.archived(int(release(3)["metadata"]["resourceVersion"]))  # without a conflict
+    assert [one.get("manager") for one in keeper.json("history", "deploy/web")] == [
+        "helm", "helm", "kubectl-set", "controller", "engram-keeper-undelete", None, "helm"]

@@ -235,6 +235,12 @@ int64_t UndoPoint(const history::HistoryResult& history, const history::HistoryE
   return searches ? entry.change.revision : entry.point_before;
 }
 
+// Whether `undelete --change` takes the entry. Only those of objects have a diff.
+bool IsOneUpdate(const history::HistoryEntry& entry) {
+  return !entry.change.deleted && entry.change.version > 1 && !entry.diff.empty() &&
+         !entry.routine && entry.skipped == 0;
+}
+
 absl::StatusOr<Json> GetHistory(const Call& call) {
   call.WarnOfUnreadStores();
   history::HistoryRequest request{.name = call.Text("key"),
@@ -263,11 +269,18 @@ absl::StatusOr<Json> GetHistory(const Call& call) {
               {"versions", ToJson(history)},
               {"more", history.more}};
   for (size_t i = 0; i < history.entries.size(); ++i) {
-    const int64_t at = UndoPoint(history, history.entries[i]);
+    const history::HistoryEntry& entry = history.entries[i];
+    if (IsOneUpdate(entry)) {
+      out["versions"][i]["undo_alone"] = changes::CommandLine(
+          target, "undelete",
+          fmt::format("{} --revert --change {}", kube::ShellName(*history.object),
+                      entry.change.revision));
+    }
+    const int64_t at = UndoPoint(history, entry);
     if (at == 0) continue;
     out["versions"][i]["undo_at"] = at;
     out["versions"][i]["undo"] =
-        history.entries[i].change.deleted
+        entry.change.deleted
             ? changes::UndeleteCommand(target, history.key, at)
             : changes::UndoCommand(target, {.first_revision = at + 1, .key = history.key});
   }
@@ -314,6 +327,7 @@ absl::StatusOr<Json> GetDiff(const Call& call) {
 
 // Without a kubeconfig it only plans.
 absl::StatusOr<Json> GetUndelete(const Call& call) {
+  ASSIGN_OR_RETURN(const int64_t change, call.Revision("change"));
   ASSIGN_OR_RETURN(
       const history::UndeleteResult plan,
       history::Undelete(call.context, call.backups,
@@ -321,7 +335,9 @@ absl::StatusOr<Json> GetUndelete(const Call& call) {
                          .at = call.Point("at"),
                          .since = call.Point("since"),
                          .until = call.Point("until"),
-                         .timeline = call.Text("timeline")}));
+                         .timeline = call.Text("timeline"),
+                         .revert = change != 0,
+                         .change = change}));
   Json out = ToJson(plan);
   out["text"] = undelete::Describe(plan.report, {});
   return out;
@@ -352,7 +368,7 @@ constexpr Route kRoutes[] = {
     {"history", GetHistory, "key timeline limit until", true},
     {"object", GetObject, "key at version timeline", true},
     {"diff", GetDiff, "key from from_timeline to to_timeline", true},
-    {"undelete", GetUndelete, "object namespace at since until timeline", true},
+    {"undelete", GetUndelete, "object namespace at since until change timeline", true},
 };
 
 // "clusters/NAME/RESOURCE"; no route if `path` is anything else.

@@ -11,6 +11,7 @@
 #include "base/status.h"
 #include "base/time_text.h"
 #include "history/deletions.h"
+#include "history/one_change.h"
 #include "history/undelete_plan.h"
 #include "text/escape.h"
 #include "text/format.h"
@@ -38,6 +39,16 @@ absl::Status CheckUndeleteRequest(const UndeleteRequest& request) {
   if (request.revert && !named && request.at.empty()) fault = "--revert needs TYPE/NAME or --at";
   if (request.prune && !request.revert) fault = "--prune needs --revert";
   if (request.replace && !request.revert) fault = "--replace needs --revert";
+  if (request.change != 0) {
+    if (!request.at.empty() || !request.since.empty() || request.prune || request.replace ||
+        request.unstick || !request.into_namespace.empty() || !request.release.empty() ||
+        !query.selector.empty() || !request.excluded.empty()) {
+      fault =
+          "--change reverts fields of one object: give no other selection, and no --at, --prune, "
+          "--replace, --unstick or --into-namespace";
+    }
+    if (!request.revert || !named) fault = "--change needs TYPE/NAME and --revert";
+  }
   if (!request.into_namespace.empty()) {
     if (request.prune) fault = "give --prune or --into-namespace, not both";
     if (!IsNamespaceName(request.into_namespace)) {
@@ -151,11 +162,39 @@ absl::Status OutcomeOf(const undelete::Report& report, bool applied) {
                                                  : "were not"));
 }
 
+absl::StatusOr<UndeleteResult> RevertChange(const Context& context, const Backups& backups,
+                                            const UndeleteRequest& request, ObjectReader& reader,
+                                            std::optional<undelete::Kubeconfig> kubeconfig) {
+  ASSIGN_OR_RETURN(const FoundChange found, FindOneChange(context, backups, request, reader));
+  UndeleteResult result{.first_revision = request.change - 1,
+                        .last_revision = request.change - 1,
+                        .change = request.change};
+  std::unique_ptr<undelete::Api> api;
+  if (kubeconfig.has_value()) {
+    const auto note = [&](const std::string& line) { context.messages.Note(text::Escape(line)); };
+    result.server = kubeconfig->server;
+    ASSIGN_OR_RETURN(api, undelete::ConnectApi(*std::move(kubeconfig),
+                                               {.retry_for = request.retry_for, .on_retry = note}));
+    RETURN_IF_ERROR(CheckSameCluster(context, request, {.cluster_uid = found.cluster_uid}, *api,
+                                     result.server));
+    result.applied = request.apply;
+  }
+  result.report = undelete::RevertOneChange(found.change, api.get(), !result.applied);
+  result.outcome = result.report.items[0].error == absl::StatusCode::kAborted
+                       ? Failure(kUnsafe,
+                                 "nothing was changed: edit those fields by hand, or revert the "
+                                 "whole object with --at")
+                       : OutcomeOf(result.report, result.applied);
+  return result;
+}
+
 absl::StatusOr<UndeleteResult> UndeleteFrom(const Context& context, const Backups& backups,
                                             const UndeleteRequest& request,
                                             std::optional<undelete::Kubeconfig> kubeconfig) {
   UndeleteResult result;
   ASSIGN_OR_RETURN(ObjectReader reader, ObjectReader::Open(context, backups, request.options));
+  if (request.change != 0)
+    return RevertChange(context, backups, request, reader, std::move(kubeconfig));
   ASSIGN_OR_RETURN(const Deletions deletions,
                    FindDeletions(context, backups, request, reader, &result));
   ASSIGN_OR_RETURN(const undelete::Plan plan,
@@ -230,6 +269,7 @@ nlohmann::json ToJson(const UndeleteResult& result) {
   } else {
     json["revision"] = result.first_revision;
   }
+  if (result.change != 0) json["change_revision"] = result.change;
   if (result.deletion.has_value()) {
     json["deletion_revision"] = result.deletion->revision;
     json["deletion_time"] = base::Rfc3339(result.deletion->time);

@@ -27,6 +27,7 @@ struct UndeleteRequest {
   std::vector<std::string> excluded;  // each TYPE or TYPE/NAME
   std::string into_namespace;
   bool revert = false;
+  int64_t change = 0;  // not 0: only the change of this revision is reverted
   bool prune = false;
   bool replace = false;
   bool unstick = false;
@@ -50,6 +51,7 @@ struct UndeleteResult {
   int64_t first_revision = 0;
   int64_t last_revision = 0;
   bool range = false;
+  int64_t change = 0;  // as in the request
 
   std::string server;  // empty: the cluster was not looked at
   bool applied = false;

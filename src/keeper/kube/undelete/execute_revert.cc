@@ -69,12 +69,6 @@ std::string LetRollBack(const kube::ObjectKey& key, Json& workload) {
       kube::DisplayName(key));
 }
 
-bool ScalingDeletesClaims(const Json& live, const Json& reverted) {
-  return kube::At(reverted, "spec.persistentVolumeClaimRetentionPolicy.whenScaled") == "Delete" &&
-         !kube::ListAt(reverted, "spec.volumeClaimTemplates").empty() &&
-         kube::NumberAt(reverted, "spec.replicas") < kube::NumberAt(live, "spec.replicas");
-}
-
 // What else happens when `live` is deleted.
 std::vector<std::string> EffectsOfReplacing(const Step& step, const Json& live, bool orphan) {
   const std::string name = kube::DisplayName(step.key);
@@ -113,12 +107,8 @@ absl::StatusOr<bool> Execution::Revert(const Step& step, const Json& live, const
 
   const std::string rollback = MustRollBack(step, live) ? LetRollBack(step.key, reverted) : "";
   if (!rollback.empty()) state.warnings.insert(rollback);
-  if (ScalingDeletesClaims(live, reverted)) {
-    state.warnings.insert(
-        fmt::format("{} is scaled down, and its policy `whenScaled: Delete` deletes the claims of "
-                    "the pods that "
-                    "go, with their data",
-                    name));
+  if (std::string warning = ScalingWarning(step.key, live, reverted); !warning.empty()) {
+    state.warnings.insert(std::move(warning));
   }
 
   ASSIGN_OR_RETURN(const Json shown, Shown(step, reverted));

@@ -153,4 +153,15 @@ bool HaveSameSettings(const kube::ObjectKey& key, const Json& older, const Json&
   return RevertedObject(key, older, newer) == RevertedObject(key, newer, newer);
 }
 
+std::string ScalingWarning(const kube::ObjectKey& key, const Json& live, const Json& reverted) {
+  if (kube::At(reverted, "spec.persistentVolumeClaimRetentionPolicy.whenScaled") != "Delete" ||
+      kube::ListAt(reverted, "spec.volumeClaimTemplates").empty() ||
+      kube::NumberAt(reverted, "spec.replicas") >= kube::NumberAt(live, "spec.replicas")) {
+    return "";
+  }
+  return kube::DisplayName(key) +
+         " is scaled down, and its policy `whenScaled: Delete` deletes the claims of the pods that "
+         "go, with their data";
+}
+
 }  // namespace undelete

@@ -2,6 +2,8 @@
 // autoscalers and elections have decided since. Pure functions, thread-safe.
 #pragma once
 
+#include <string>
+
 #include "kube/names.h"
 #include "undelete/versions.h"
 
@@ -11,5 +13,7 @@ namespace undelete {
 Json RevertedObject(const kube::ObjectKey& key, Json backup, const Json& live);
 // Whether reverting `newer` to `older` would change nothing.
 bool HaveSameSettings(const kube::ObjectKey& key, const Json& older, const Json& newer);
+// Empty unless writing `reverted` deletes the claims of a StatefulSet.
+std::string ScalingWarning(const kube::ObjectKey& key, const Json& live, const Json& reverted);
 
 }  // namespace undelete

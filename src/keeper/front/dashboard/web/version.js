@@ -6,7 +6,7 @@ export const TONES = {created: 'good', changed: 'plain', deleted: 'bad'};
 const LINE_TONES = {'+': '.good', '-': '.bad', '@': '.muted'};
 
 export function undeletePlan({result: plan, warnings: texts}) {
-  return [warnings(texts), h('pre.diff.wrapped', plan.text.trimEnd().split('\n').map((line) => h(line.includes('WARNING') ? 'span.warn' : 'span', line.trim()))),
+  return [warnings(texts), h('pre.diff.wrapped', plan.text.trimEnd().split('\n').map((line) => h(/^ +(WARNING|ERROR) /.test(line) ? 'span.warn' : 'span', line.replace(/^  (?=\S)/, '')))),
     h('p.small.muted', 'From the backups alone. Add ', h('code', '--kubeconfig FILE'), ' to the command to compare with the cluster, and then ', h('code', '--yes'), '.')];
 }
 
@@ -54,5 +54,7 @@ export function versionItem(page, version, versions, open) {
           lazy('Whole object', async () => wholeObject(await api('object', {key, version: revision, timeline})), open && !diff),
           comparison(page, version, versions)],
         undo && !deleted && !version.routine && h('details', h('summary', 'Revert to the version before'), command(undo)),
+        version.undo_alone && lazy('Revert only this change', async () =>
+          [command(version.undo_alone), undeletePlan(await api('undelete', {object, namespace, change: revision, timeline}))]),
         undo && deleted && object && lazy('Undelete plan', async () => undeletePlan(await api('undelete', {object, namespace, at: version.undo_at, timeline}))))));
 }

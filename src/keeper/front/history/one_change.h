@@ -1,0 +1,21 @@
+// Finds in the backups the change that `undelete --revert --change` names.
+#pragma once
+
+#include <string>
+
+#include "absl/status/statusor.h"
+#include "history/objects.h"
+#include "history/undelete.h"
+#include "undelete/one_change.h"
+
+namespace history {
+
+struct FoundChange {
+  undelete::OneChange change;
+  std::string cluster_uid;  // that of kube-system; empty: unknown
+};
+// Fails with kGap unless the backups have that version and the very one before it.
+absl::StatusOr<FoundChange> FindOneChange(const Context& context, const Backups& backups,
+                                          const UndeleteRequest& request, ObjectReader& reader);
+
+}  // namespace history
