@@ -2,6 +2,7 @@
 import json
 import re
 import shlex
+import zlib
 
 import pytest
 import yaml
@@ -154,3 +155,29 @@ def test_the_middle_change_of_three_managers_is_reverted_on_a_real_api_server(me
     keeper.archived(int(release(3)["metadata"]["resourceVersion"]))  # without a conflict
     assert [one.get("manager") for one in keeper.json("history", "deploy/web")] == [
         "helm", "helm", "kubectl-set", "controller", "engram-keeper-undelete", None, "helm"]
+
+
+def compressed(plain):
+    """As kube-apiserver 1.38 frames a value of 128 to 16,383 bytes."""
+    head, body = b"\0k8s\1", bytes([len(plain) & 127 | 128, len(plain) >> 7]) + zlib.compress(plain, wbits=-15)
+    checksum = 0xFFFFFFFF
+    for byte in head + body:
+        checksum ^= byte
+        for _ in range(8):
+            checksum = checksum >> 1 ^ 0x82F63B78 * (checksum & 1)
+    return head + (checksum ^ 0xFFFFFFFF).to_bytes(4, "little") + body
+
+
+def test_compressed_values_are_read_like_any_other(new_rig):
+    r = new_rig("engram")
+    write = Workload(r.client, 1).write
+    write([kube_object("Namespace", "", "shop"), deployment("shop", "web", 1)])
+    r.keeper.start()
+    for release, ready in ((1, 3), (2, 3), (2, 4)):
+        key, value = deployment("shop", "web", release, ready)
+        last = write([(key, compressed(value))])
+    r.keeper.archived(last)
+    assert [one["detail"] for one in r.keeper.json("changes")["changes"]] == ["image web:1.1 -> web:1.2"]
+    r.keeper.archived(write([(key, None)]))
+    assert "image web:1.1 -> web:1.2" in r.keeper.ok("history", "deploy/web", "-n", "shop").out
+    assert "create   deployment/web" in r.keeper.ok("undelete", "deploy/web", "-n", "shop").out

@@ -6,6 +6,7 @@
 #include <string>
 
 #include "base/wire.h"
+#include "kube/compression.h"
 #include "kube/metadata.h"
 #include "kube/object.h"
 
@@ -175,6 +176,11 @@ Subject SubjectOf(std::string_view key) {
 }
 
 Traits TraitsOf(const kube::ObjectKey& object, std::string_view plain) {
+  absl::StatusOr<std::string> decompressed;
+  if (kube::IsCompressed(plain)) {
+    decompressed = kube::Decompress(plain);
+    if (decompressed.ok()) plain = *decompressed;
+  }
   const std::optional<Traits> read = plain.starts_with(kProtobufMagic)
                                          ? ProtobufTraits(plain.substr(kProtobufMagic.size()),
                                                           Listed(kWithStatus, object.resource))

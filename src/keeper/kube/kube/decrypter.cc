@@ -13,6 +13,7 @@
 #include "client/client.h"
 #include "kube/ciphers.h"
 #include "kube/codecs.h"
+#include "kube/compression.h"
 #include "proto/kms.pb.h"
 #include "text/encryption_prefix.h"
 #include "text/escape.h"
@@ -88,7 +89,7 @@ absl::StatusOr<std::string> CallKms(const std::string& endpoint, v2::DecryptRequ
 
 bool LooksLikeObject(std::string_view plain) {
   return plain.starts_with(kProtobufMagic) || plain.starts_with("{\"") ||
-         plain.starts_with(kCborMagic);
+         plain.starts_with(kCborMagic) || IsCompressed(plain);
 }
 
 // The API server names the type of a StatefulSet's claim templates, which protobuf does not store.

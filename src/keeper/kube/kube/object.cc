@@ -8,6 +8,7 @@
 #include "base/status.h"
 #include "base/utf8.h"
 #include "kube/codecs.h"
+#include "kube/compression.h"
 #include "kube/decrypter.h"
 #include "text/escape.h"
 
@@ -86,6 +87,11 @@ absl::StatusOr<Object> Decode(std::string_view plain, const DecodeOptions& optio
   if (plain.size() > kValueBytesMax) {
     return base::MakeStatus(absl::StatusCode::kInvalidArgument, "the value is larger than {} MiB",
                             kValueBytesMax >> 20);
+  }
+  std::string decompressed;
+  if (IsCompressed(plain)) {
+    ASSIGN_OR_RETURN(decompressed, Decompress(plain));
+    plain = decompressed;
   }
   ASSIGN_OR_RETURN(Object object, DecodeByMagic(plain, options));
   const nlohmann::json& metadata = At(object.json, "metadata");

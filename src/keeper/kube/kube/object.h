@@ -34,8 +34,8 @@ struct Object {
   std::vector<std::string> unknown_fields;
 };
 
-// Decodes protobuf, JSON or CBOR. Errors never quote the value. InvalidArgument: it is no
-// Kubernetes object, or exceeds a limit above. DataLoss: it is truncated or malformed.
+// Decodes protobuf, JSON or CBOR, compressed or not. Errors never quote the value. InvalidArgument:
+// it is no Kubernetes object, or exceeds a limit above. DataLoss: it is truncated or malformed.
 // FailedPrecondition: it is encrypted (see Decrypter).
 absl::StatusOr<Object> Decode(std::string_view plain, const DecodeOptions& options = {});
 
