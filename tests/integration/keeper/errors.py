@@ -54,7 +54,7 @@ def usage_errors_are_one_line(kind):
         nothing = r.keeper.fails(HOLE, "restore", "--data-dir", str(r.folder / "x"))
         assert "nothing" in one_line(nothing), nothing
         r.keeper.ok("backup")
-        for words in (["restore"], ["restore", "--data-dir", "/x", "--to", "yesterday"], ["restore", "--data-dir", "/x", "--no-bump", "--bump-to", "9"],
+        for words in (["restore"], ["restore", "--data-dir", "/x", "--to", "soon"], ["restore", "--data-dir", "/x", "--no-bump", "--bump-to", "9"],
                       ["restore", "--data-dir", str(r.folder / "x"), "--from", "nowhere"], ["restore", "--data-dir", str(r.folder / "x"),
                        "--timeline", "x"], ["list", "-o", "xml"], ["describe"], ["describe", "nothing-of-that-name"], ["verify", "--percent", "101"],
                       ["get"], ["get", "/not-there"], ["history"], ["diff", "1"], ["keep", "77777"], ["annotate", "1"], ["keys", "generate"],

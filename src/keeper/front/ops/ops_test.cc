@@ -154,7 +154,7 @@ TEST_F(OpsTest, NoTrustedSignerIsAKeyErrorUnlessAnyIsTrusted) {
 }
 
 TEST_F(OpsTest, RestoreHasTheDocumentedExitStatuses) {
-  EXPECT_EQ(ExitOf(RestoreTo("yesterday").status()), kUsage);
+  EXPECT_EQ(ExitOf(RestoreTo("soon").status()), kUsage);
   EXPECT_EQ(ExitOf(RestoreTo(std::to_string(snapshot_.last_revision + 1)).status()), kGap);
   ASSERT_OK_AND_ASSIGN(const RestoreResult restored, RestoreTo("latest"));
   EXPECT_EQ(ToJson(restored)["revision"], snapshot_.last_revision);

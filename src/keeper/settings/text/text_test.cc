@@ -76,6 +76,14 @@ TEST(ParseTime, ReadsWhatPeopleType) {
       {"2026-12-25 18:23:39 -0800 PST", "2026-12-26T02:23:39.0Z"},
       {"20261225T182339Z", "2026-12-25T18:23:39.0Z"},
       {"@1798223019.5", "2026-12-25T18:23:39.5Z"},
+      {"yesterday 14:00", "2026-12-24T13:00:00.0Z"},
+      {"Yesterday", "2026-12-23T23:00:00.0Z"},
+      {"today 23:30Z", "2026-12-25T23:30:00.0Z"},
+      {"today 1:00 +05:00", "2026-12-25T20:00:00.0Z"},
+      {"tuesday", "2026-12-21T23:00:00.0Z"},
+      {"sat 9:00", "2026-12-19T08:00:00.0Z"},
+      {"friday 20:59", "2026-12-25T19:59:00.0Z"},
+      {"friday 21:01", "2026-12-18T20:01:00.0Z"},
       {"10m ago", "2026-12-25T19:50:00.0Z"},
       {"10 minutes ago", "2026-12-25T19:50:00.0Z"},
       {"1h30m ago", "2026-12-25T18:30:00.0Z"},
@@ -84,8 +92,9 @@ TEST(ParseTime, ReadsWhatPeopleType) {
 }
 
 TEST(ParseTime, RefusesWhatItWouldHaveToGuess) {
-  for (const char* typed : {"", "z", "ago", "yesterday", "1 month ago", "5ms ago", "10 ago",
-                            "25:00", "999999999d ago", "2026-02-30", "18:23 CET", "@99999999999"}) {
+  for (const char* typed : {"", "z", "ago", "tomorrow", "tueday", "yesterday 2026-12-24",
+                            "monday 24:30", "1 month ago", "5ms ago", "10 ago", "25:00",
+                            "999999999d ago", "2026-02-30", "18:23 CET", "@99999999999"}) {
     EXPECT_THAT(Read(typed), HasSubstr("invalid time")) << typed;
   }
   EXPECT_THAT(Read("2026-03-29 02:30"), HasSubstr("skipped"));

@@ -22,6 +22,7 @@ using std::chrono::seconds;
 
 constexpr size_t kTimeBytesMax = 100;
 constexpr seconds kDay = std::chrono::hours(24);
+constexpr std::string_view kWeekdays = "thu fri sat sun mon tue wed";  // from 1970-01-01 on
 constexpr double kSecondsMax = 9.2e9;  // what nanoseconds since 1970 can hold
 
 absl::Status InvalidTime(std::string_view typed, std::string_view advice) {
@@ -77,6 +78,7 @@ struct ClockReading {
   std::string date;  // "2026-12-25"; empty: not given
   std::string time;  // "18:23:39.5"
   std::optional<seconds> offset;
+  std::string day;  // instead of a date: "today", "yesterday", or a weekday as in kWeekdays
 };
 
 std::optional<ClockReading> ReadClock(const std::string& typed) {
@@ -102,6 +104,30 @@ std::optional<ClockReading> ReadClock(const std::string& typed) {
   return reading;
 }
 
+// "yesterday 14:00", "tuesday".
+std::optional<ClockReading> ReadNamedDay(const std::string& typed) {
+  static const std::regex kNamedDay(
+      "(?:(today|yesterday)|((?:mon|fri|sun)(?:day)?|"
+      "tue(?:sday)?|wed(?:nesday)?|thu(?:rsday)?|sat(?:urday)?))(?: +(.+))?");
+  std::smatch m;
+  if (!std::regex_match(typed, m, kNamedDay)) return std::nullopt;
+  std::optional<ClockReading> reading = ReadClock(m[3].matched ? m.str(3) : "00:00");
+  if (!reading.has_value() || !reading->date.empty()) return std::nullopt;
+  reading->day = m[1].matched ? m.str(1) : m.str(2).substr(0, 3);
+  return reading;
+}
+
+// How long before `today`, which has the reading's time of day, the reading is.
+base::Duration DaysBack(const ClockReading& reading, base::Duration today, base::Duration now) {
+  if (reading.day.empty()) return today > now ? kDay : seconds(0);
+  if (reading.day == "today" || reading.day == "yesterday") {
+    return reading.day == "today" ? seconds(0) : kDay;
+  }
+  const auto weekday = static_cast<int64_t>(kWeekdays.find(reading.day) / 4);
+  const int64_t days = (today / kDay + 7 - weekday) % 7;
+  return kDay * (days == 0 && today > now ? 7 : days);
+}
+
 // The offsets with which clocks of `zone` show `shown`: none in a skipped hour, two in a repeated
 // one.
 std::set<seconds> OffsetsShowing(base::Duration shown, Zone zone) {
@@ -121,7 +147,7 @@ absl::StatusOr<base::Duration> Resolve(std::string_view typed, const ClockReadin
       reading.date.empty() ? base::Rfc3339(shown_now, 0).substr(0, 10) : reading.date;
   std::optional<base::Duration> shown = base::ParseRfc3339(date + "T" + reading.time + "Z");
   if (!shown) return InvalidTime(typed, "there is no such date or time of day");
-  if (reading.date.empty() && *shown > shown_now) *shown -= kDay;
+  if (reading.date.empty()) *shown -= DaysBack(reading, *shown, shown_now);
   if (reading.offset) return *shown - *reading.offset;
 
   const std::set<seconds> offsets = OffsetsShowing(*shown, zone);
@@ -166,9 +192,11 @@ absl::StatusOr<base::Duration> ParseTime(std::string_view typed, base::Duration 
     if (const auto time = ReadAgo(folded, now)) return *time;
     if (const auto time = ReadEpoch(folded)) return *time;
     if (const auto reading = ReadClock(folded)) return Resolve(typed, *reading, now, zone);
+    if (const auto reading = ReadNamedDay(folded)) return Resolve(typed, *reading, now, zone);
   }
-  return InvalidTime(typed,
-                     R"(use 2026-08-10T02:14:06Z, "2026-08-10 02:14", 02:14, "10m ago" or now)");
+  return InvalidTime(
+      typed,
+      R"(use 2026-08-10T02:14:06Z, "2026-08-10 02:14", 02:14, "yesterday 14:00", "10m ago" or now)");
 }
 
 absl::StatusOr<base::Duration> ParseLocalTime(std::string_view typed, base::Duration now) {

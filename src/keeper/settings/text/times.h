@@ -27,6 +27,8 @@ std::chrono::seconds LocalOffset(std::chrono::seconds time);
 //   20261225T182339Z                      as in the names of backups
 //   2026-12-25                            the start of that day
 //   18:23                                 the last time that clocks showed it
+//   yesterday 14:00, today                without a time of day, the start of that day
+//   tuesday, tue 14:00                    the last time that clocks showed it
 //
 // The zone is Z, UTC, +05:30, +0530 or +05; without one it is `zone`. InvalidArgument for anything
 // else, and for a local time that a change of daylight saving time skips or repeats.
