@@ -59,6 +59,7 @@ int RunApply(const Invocation& invocation) {
                                                      .wait = flags.Duration("wait"),
                                                      .unproven = flags.Bool("unproven")});
   if (!result.ok()) return Fail(result.status());
+  AuditRestored(fmt::format("revision {}", result->revision));
   return Print(session, ops::ToJson(*result), [&] {
     return fmt::format(
         "ready      {} holds member {} of cluster {:x} at revision {} (bumped to {}){}\n",

@@ -17,7 +17,8 @@ constexpr FlagSpec kAuditFlags[] = {
 
 std::vector<std::string> AuditRow(const repository::AuditEntry& entry) {
   return {TimeText(entry.at), entry.who, entry.command,
-          entry.outcome.empty() ? "started" : entry.outcome};
+          (entry.outcome.empty() ? "started" : entry.outcome) +
+              (entry.restored.empty() ? "" : ", restored " + entry.restored)};
 }
 
 std::string AuditTable(const ops::AuditResult& result) {

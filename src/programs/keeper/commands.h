@@ -90,6 +90,8 @@ int64_t BumpTo(const engramctl::FlagSet& flags);
 // The point that the flag `name` ("to", "at") and --timeline select.
 ops::PointRequest PointOfFlags(const engramctl::FlagSet& flags, std::string_view name);
 
+// Says what the command has restored, for AuditEnd: "revision 7 of timeline T".
+void AuditRestored(std::string what);
 // Records the exit status in the audit log, if Open recorded the command.
 void AuditEnd(int code);
 // For a command that has written to the stores: if it succeeded, ends its audit entry and copies

@@ -78,7 +78,7 @@ int PrintHistory(const Session& session) {
   const nlohmann::json reports = ops::RecoveryHistory(context, *backups);
   return Print(session, reports, [&] {
     std::vector<std::vector<std::string>> rows = {
-        {"BEGAN", "ACTION", "RESULT", "RTO", "RPO", "BY"}};
+        {"BEGAN", "ACTION", "RESULT", "RTO", "RPO AT MOST", "BY"}};
     for (nlohmann::json report : reports) {
       const auto words = [&](const char* name) {
         return report[name].is_string() ? report[name].get<std::string>() : "-";
@@ -168,6 +168,10 @@ int RunRecover(const Invocation& invocation) {
   if (absl::IsUnimplemented(result.status()))
     return PrintStepsInstead(session, result.status(), point);
   if (!result.ok()) return Fail(result.status());
+  if (const auto& report = result->report; report.has_value() && report->Rpo().has_value()) {
+    AuditRestored(
+        fmt::format("revision {} of {}", report->journal.revision, report->journal.source));
+  }
   const std::string kit = RenewKitFor(session, result->new_signers);
   nlohmann::json json = ops::ToJson(*result);
   if (!kit.empty()) json["recovery_kit"] = kit;

@@ -215,6 +215,9 @@ int RunRestore(const Invocation& invocation) {
                                    : ops::RestoreSnapshotFile(session.context(), request, file);
   progress.Clear();
   if (!result.ok()) return Fail(result.status());
+  const restore::Materials& restored = result->plan.materials;
+  AuditRestored(
+      fmt::format("revision {} of timeline {}", restored.revision, restored.base.timeline.Name()));
   if (!file.empty()) return PrintSnapshotFile(session, *result, file);
 
   const restore::Report& report = result->report;

@@ -101,6 +101,7 @@ struct Audited {
   repository::Environment env;
   config::Config config;
   std::string command;
+  std::string restored;
 };
 std::optional<Audited>& CurrentCommand() {
   static std::optional<Audited> current;
@@ -125,16 +126,21 @@ void AuditBegin(const Invocation& invocation, const Session& session) {
   const absl::Status written = repository::Audit(session.env, session.config, command, "");
   // A restore on a bare host must not fail for want of a place for this.
   if (!written.ok()) return Warn(fmt::format("no audit entry: {}", base::Message(written)));
-  CurrentCommand().emplace(Audited{session.env, session.config, std::move(command)});
+  CurrentCommand().emplace(Audited{session.env, session.config, std::move(command), ""});
 }
 
 }  // namespace
 
+void AuditRestored(std::string what) {
+  if (CurrentCommand().has_value()) CurrentCommand()->restored = std::move(what);
+}
+
 void AuditEnd(int code) {
   const std::optional<Audited> current = std::exchange(CurrentCommand(), std::nullopt);
   if (!current.has_value()) return;
-  const absl::Status written = repository::Audit(current->env, current->config, current->command,
-                                                 fmt::format("exit status {}", code));
+  const absl::Status written =
+      repository::Audit(current->env, current->config, current->command,
+                        fmt::format("exit status {}", code), current->restored);
   if (!written.ok()) Warn(fmt::format("no audit entry: {}", base::Message(written)));
 }
 

@@ -63,10 +63,17 @@ constexpr FlagSpec kUndeleteFlags[] = {
 };
 
 std::string UndeleteSourceText(const history::UndeleteResult& result) {
-  if (result.change != 0) return fmt::format("Reverting the change of revision {}", result.change);
-  return result.range ? fmt::format("Restoring what was deleted in revisions {} to {}",
-                                    result.first_revision, result.last_revision)
-                      : fmt::format("Restoring the state at revision {}", result.first_revision);
+  if (result.change != 0) return fmt::format("the fields that revision {} changed", result.change);
+  return result.range ? fmt::format("what was deleted in revisions {} to {}", result.first_revision,
+                                    result.last_revision)
+                      : fmt::format("the state at revision {}", result.first_revision);
+}
+
+bool AnyWrite(const undelete::Report& report) {
+  return std::ranges::any_of(report.items, [](const undelete::Item& item) {
+    return item.action != undelete::Action::kKeep && item.action != undelete::Action::kSkip &&
+           item.action != undelete::Action::kFail;
+  });
 }
 
 std::string UndeleteText(const history::UndeleteResult& result, bool each_object) {
@@ -75,15 +82,12 @@ std::string UndeleteText(const history::UndeleteResult& result, bool each_object
     out = fmt::format("Deletion began {} (revision {}). ", TimeText(result.deletion->time),
                       result.deletion->revision);
   }
-  out += UndeleteSourceText(result);
+  out += "Restoring " + UndeleteSourceText(result);
   out += result.server.empty() ? ".\n" : fmt::format(" on {}.\n", text::Escape(result.server));
   out += undelete::Describe(result.report, {.applied = result.applied, .each_object = each_object});
 
-  const bool any_write = std::ranges::any_of(result.report.items, [](const undelete::Item& item) {
-    return item.action != undelete::Action::kKeep && item.action != undelete::Action::kSkip &&
-           item.action != undelete::Action::kFail;
-  });
-  if (!any_write) return out + (result.outcome.ok() ? "There is nothing to restore.\n" : "");
+  if (!AnyWrite(result.report))
+    return out + (result.outcome.ok() ? "There is nothing to restore.\n" : "");
   if (result.applied) return out;
   return out + (result.server.empty() ? "Nothing was changed. Add --kubeconfig FILE to compare "
                                         "with the cluster, and --yes to restore.\n"
@@ -129,6 +133,7 @@ int RunUndelete(const Invocation& invocation) {
                          .wait = flags.Duration("wait"),
                          .retry_for = flags.Duration("retry-for")});
   if (!result.ok()) return Fail(result.status());
+  if (result->applied && AnyWrite(result->report)) AuditRestored(UndeleteSourceText(*result));
   Print(session, history::ToJson(*result),
         [&] { return UndeleteText(*result, flags.Bool("list")); });
   return Fail(result->outcome);

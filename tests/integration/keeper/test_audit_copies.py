@@ -133,3 +133,19 @@ def test_the_last_release_ignores_the_copies(keeper, monkeypatch, tmp_path):
     bare = keeper.plain("status", "--store", str(keeper.store()), "--trusted-signer", keeper.signer, "-o", "json")
     assert [status["cluster"] for status in bare.json] == ["prod"], bare
     assert before and {path: path.read_bytes() for path in copies(keeper)} == before
+
+
+def test_it_names_the_user_behind_sudo_and_the_revision_that_was_restored(member, keeper):
+    revision = int(member.put("/a", "1")["header"]["revision"])
+    keeper.ok("backup")
+    keeper.env = {**os.environ, "SUDO_USER": "alice\x1b[2J"}
+    timeline = keeper.restore("latest", "restored")[1]["timeline"]
+    keeper.env = None
+    keeper.ok("backup")
+
+    for flags in ([], ["--stored"]):
+        (entry,) = [one for one in keeper.json("audit", *flags) if "restored" in one]
+        assert entry["restored"] == f"revision {revision} of timeline {timeline}" and entry["outcome"] == "exit status 0"
+        assert f"({os.getuid()}), sudo by alice" in entry["who"]
+        table = keeper.ok("audit", *flags).out
+        assert f"restored revision {revision}" in table and "\x1b" not in table

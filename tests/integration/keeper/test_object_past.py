@@ -122,6 +122,8 @@ def test_one_change_is_reverted_unless_a_later_one_touched_its_field(new_fake_ku
     assert kube.get("Secret", "db")["data"] == {"a": b64("hunter1"), "b": b64("hunter3")} and len(kube.writes) == 1
     assert "undone already" in runs[-1].out and not any(b64("hunter") in run.out + run.err for run in runs)
 
+    assert [one["restored"] for one in kube.keeper.json("audit") if "restored" in one] == [f"the fields that revision {changes[0]} changed"]
+
     kube.keeper.stop()
     kube.edit("Secret", "db", {"data": {"b": b64("hunter4")}})
     assert "that the backups do not have" in kube.keeper.fails(UNSAFE, *revert, changes[2], "--yes").out

@@ -10,10 +10,12 @@ namespace ops {
 namespace {
 
 nlohmann::json AuditEntryJson(const repository::AuditEntry& entry) {
-  return {{"at", base::Rfc3339(entry.at)},
-          {"who", entry.who},
-          {"command", entry.command},
-          {"outcome", entry.outcome}};
+  nlohmann::json out = {{"at", base::Rfc3339(entry.at)},
+                        {"who", entry.who},
+                        {"command", entry.command},
+                        {"outcome", entry.outcome}};
+  if (!entry.restored.empty()) out["restored"] = entry.restored;
+  return out;
 }
 
 }  // namespace

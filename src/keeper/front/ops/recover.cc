@@ -19,6 +19,7 @@
 #include "recover/inspect.h"
 #include "recover/quota.h"
 #include "recover/scripts.h"
+#include "repository/audit.h"
 #include "repository/recoveries.h"
 #include "repository/store_setup.h"
 #include "restore/members.h"
@@ -371,7 +372,9 @@ absl::StatusOr<RecoverResult> Recover(const Context& context, const RecoverReque
   if (!request.check_only && !request.plan_only) {
     options.holder = fmt::format("{} (process {}) at {}", by, ::getpid(), text::TimeText(began));
   }
-  return RecoveryRun(context, request, std::move(options), by, OpenBackups(context)).Run(began);
+  return RecoveryRun(context, request, std::move(options), by + repository::SudoText(),
+                     OpenBackups(context))
+      .Run(began);
 }
 
 nlohmann::json ToJson(const RecoverResult& result) {

@@ -4,6 +4,7 @@
 #include <pwd.h>
 #include <unistd.h>
 
+#include <cstdlib>
 #include <nlohmann/json.hpp>
 #include <string_view>
 #include <thread>
@@ -12,6 +13,7 @@
 #include "base/status.h"
 #include "base/time_text.h"
 #include "ledger/record.h"
+#include "text/escape.h"
 
 namespace repository {
 namespace {
@@ -29,7 +31,7 @@ std::string Who() {
   char buffer[4096];
   const bool named =
       ::getpwuid_r(uid, &entry, buffer, sizeof buffer, &found) == 0 && found != nullptr;
-  return fmt::format("{} ({})", named ? found->pw_name : "?", uid);
+  return fmt::format("{} ({}){}", named ? found->pw_name : "?", uid, SudoText());
 }
 
 std::string DigestOf(std::string_view line) { return base::DigestToHex(base::Sha256(line)); }
@@ -54,8 +56,15 @@ absl::Status Lock(base::File& file) {
 
 }  // namespace
 
+std::string SudoText() {
+  constexpr size_t kNameBytesMax = 256;
+  const char* const name = std::getenv("SUDO_USER");
+  if (name == nullptr || *name == '\0') return "";
+  return ", sudo by " + text::Escape(std::string_view(name).substr(0, kNameBytesMax));
+}
+
 absl::Status Audit(Environment env, const config::Config& config, const std::string& command,
-                   const std::string& outcome) {
+                   const std::string& outcome, const std::string& restored) {
   RETURN_IF_ERROR(base::MakeDirectoriesDurably(env.files, config.state_dir, 0700));
   const std::string path = PathOf(config);
   const bool is_new = !base::Exists(env.files, path);
@@ -72,11 +81,12 @@ absl::Status Audit(Environment env, const config::Config& config, const std::str
     previous =
         DigestOf(std::string_view(written).substr(before == std::string::npos ? 0 : before + 1));
   }
-  const json line = {{"at", base::Rfc3339(env.clock.Wall())},
-                     {"who", Who()},
-                     {"command", command},
-                     {"outcome", outcome},
-                     {"previous", previous}};
+  json line = {{"at", base::Rfc3339(env.clock.Wall())},
+               {"who", Who()},
+               {"command", command},
+               {"outcome", outcome},
+               {"previous", previous}};
+  if (!restored.empty()) line["restored"] = restored;
   RETURN_IF_ERROR(
       file->WriteAt(whole, line.dump(-1, ' ', true, json::error_handler_t::replace) + "\n"));
   return file->Sync();
@@ -135,7 +145,8 @@ std::optional<AuditEntry> AuditEntryOf(const json& fields) {
   return AuditEntry{.at = *at,
                     .who = TextField(fields, "who"),
                     .command = TextField(fields, "command"),
-                    .outcome = TextField(fields, "outcome")};
+                    .outcome = TextField(fields, "outcome"),
+                    .restored = TextField(fields, "restored")};
 }
 
 }  // namespace repository

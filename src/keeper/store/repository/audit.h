@@ -19,15 +19,19 @@ namespace repository {
 
 struct AuditEntry {
   base::Duration at{0};
-  std::string who;      // the user's name and number
-  std::string command;  // as it was asked for; secrets are never part of a command line
-  std::string outcome;  // empty: asked for; else how it ended
-  std::string sha256;   // of its line in the state directory
+  std::string who;       // the user's name and number, and who ran sudo
+  std::string command;   // as it was asked for; secrets are never part of a command line
+  std::string outcome;   // empty: asked for; else how it ended
+  std::string restored;  // for people: the revision; empty: nothing was restored
+  std::string sha256;    // of its line in the state directory
 };
 
 // Durable on return.
 absl::Status Audit(Environment env, const config::Config& config, const std::string& command,
-                   const std::string& outcome);
+                   const std::string& outcome, const std::string& restored = "");
+
+// ", sudo by NAME" if the environment names the user behind sudo; else empty.
+std::string SudoText();
 
 // All entries, oldest first; none when there is no file. DataLoss names the first line that does
 // not follow the one before.

@@ -155,11 +155,12 @@ class AuditCopier {
     for (const AuditEntry& entry : entries) {
       // Earlier releases recorded a pasted private key.
       const bool secret = config::HoldsPrivateKey(entry.command);
-      const nlohmann::json line = {{"at", base::Rfc3339(entry.at)},
-                                   {"host", host},
-                                   {"who", entry.who},
-                                   {"command", secret ? "REDACTED" : entry.command},
-                                   {"outcome", entry.outcome}};
+      nlohmann::json line = {{"at", base::Rfc3339(entry.at)},
+                             {"host", host},
+                             {"who", entry.who},
+                             {"command", secret ? "REDACTED" : entry.command},
+                             {"outcome", entry.outcome}};
+      if (!entry.restored.empty()) line["restored"] = entry.restored;
       RETURN_IF_ERROR(
           sink->Write(line.dump(-1, ' ', true, nlohmann::json::error_handler_t::replace) + "\n"));
     }

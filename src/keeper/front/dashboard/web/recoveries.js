@@ -37,7 +37,7 @@ function drawRecoveries({root, cluster, parameters}, {result: {reports, commands
     headline(last.passed ? 'good' : 'bad', `The last ${action(last).toLowerCase()} of ${cluster} ${last.passed ? 'passed its checks' : 'failed a check'}`, `${began(last)} UTC, by ${last.by}.`),
     warnings(texts), reportCard(chosen),
     h('section.card.stack', h('h2', 'Recoveries and checks'),
-      table('Recoveries and checks', ['Report', 'Kind', 'Result', 'RTO.number', 'RPO.number', 'By.wide'], reports.map((report) => [
+      table('Recoveries and checks', ['Report', 'Kind', 'Result', 'RTO.number', 'RPO at most.number', 'By.wide'], reports.map((report) => [
         h('a', {href: link(cluster, 'recoveries', {report: report.token})}, began(report)), action(report), outcome(report.passed), rto(report), rpo(report), report.by])),
       check));
 }
