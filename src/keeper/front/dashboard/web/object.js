@@ -18,7 +18,8 @@ function timeForm({cluster, api, parameters}) {
     show(result, async () => {
       // A time tells its timeline.
       const response = await api('object', {key: parameters.key, at, timeline: /^\d+$/.test(at) && parameters.timeline});
-      return [h('p.small.muted', `At revision ${response.result.revision} of the cluster:`), wholeObject(response)];
+      return [h('p.small.muted', `At revision ${response.result.revision} of the cluster:`), wholeObject(response),
+        response.notes.map((note) => h('p.small.muted', `Note: ${note}.`))];
     });
   };
   if (parameters.at) ask(parameters.at);
