@@ -139,7 +139,8 @@ def test_it_names_the_user_behind_sudo_and_the_revision_that_was_restored(member
     revision = int(member.put("/a", "1")["header"]["revision"])
     keeper.ok("backup")
     keeper.env = {**os.environ, "SUDO_USER": "alice\x1b[2J"}
-    timeline = keeper.restore("latest", "restored")[1]["timeline"]
+    keeper.restore("latest", "restored")
+    timeline = keeper.living()["timeline"]
     keeper.env = None
     keeper.ok("backup")
 

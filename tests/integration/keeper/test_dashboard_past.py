@@ -139,8 +139,8 @@ def test_a_gap_hides_no_deletion_and_offers_times_that_work(site):
     chosen, (gap,) = page.get_by_label("Time or revision").input_value(), keeper.living()["holes"]
     assert datetime.fromisoformat(gap["from"]) <= datetime.fromisoformat(chosen) <= datetime.fromisoformat(gap["to"])
     assert re.match(r"20\S+( \S+)? is in a gap", refusal), refusal
-    offered = re.findall(r"\((20[^)]*Z)\)", refusal)
-    assert len(offered) == 2
+    offered = re.findall(r"(?<=revision )\d+|(?<=\()20[^)]*Z", refusal)
+    assert len(offered) >= 3 and offered[0] == str(before), refusal
     for one in offered:
         assert "engram-keeper restore prod" in ask(page, one), one
 
@@ -203,7 +203,7 @@ def test_the_time_that_was_chosen_counts(site):
 
 def test_a_drill_has_its_rpo_and_no_link_once_it_is_pruned(site):
     keeper = site.keeper
-    keeper.configure(cluster_more="retention: {every: never, window: 0s, hourly: 0, daily: 0, weekly: 0, monthly: 0, keep_proven: 1}", segment=0)
+    keeper.configure(cluster_more="retention: {every: never, window: none, hourly: 1, daily: 0, weekly: 0, monthly: 0, keep_proven: 1}", segment=0)
     for _ in range(2):
         site.client.put("/a", "")
         keeper.ok("backup")

@@ -41,7 +41,8 @@ absl::StatusOr<catalog::Target> ParseTargetText(const Context& context, const st
   return catalog::Target(time);
 }
 
-std::string InGapText(const catalog::InHole& gap, const catalog::Target& target) {
+std::string InGapText(const catalog::Inventory& inventory, const catalog::InHole& gap,
+                      const catalog::Target& target) {
   const auto* const time = std::get_if<catalog::Time>(&target);
   std::string message = fmt::format(
       "{} is in a gap ({}{}–{}: {}).",
@@ -51,8 +52,12 @@ std::string InGapText(const catalog::InHole& gap, const catalog::Target& target)
   std::vector<std::string> nearest;
   for (const auto& neighbour : {gap.below, gap.above}) {
     if (!neighbour.has_value()) continue;
-    // Without its fraction, the time may be in the gap as well.
-    nearest.push_back(fmt::format("{} ({})", neighbour->revision, base::Rfc3339(neighbour->time)));
+    nearest.push_back(fmt::format("revision {}", neighbour->revision));
+    // The gap may have begun by the time that the revision before it was seen.
+    const auto found = catalog::Find(inventory, neighbour->time, gap.timeline);
+    if (found.ok() && std::holds_alternative<catalog::RestorePoint>(*found)) {
+      nearest.back() += fmt::format(" ({})", base::Rfc3339(neighbour->time));
+    }
   }
   if (!nearest.empty())
     message += fmt::format("\n  nearest restorable: {}", fmt::join(nearest, " or "));
@@ -184,7 +189,7 @@ absl::StatusOr<catalog::RestorePoint> PointOrFailure(
   const auto intact = catalog::Find(repaired, target, timeline);
   const bool only_damage = intact.ok() && std::holds_alternative<catalog::RestorePoint>(*intact);
   return Failure(only_damage ? kDamaged : kGap,
-                 found.ok() ? InGapText(std::get<catalog::InHole>(*found), target)
+                 found.ok() ? InGapText(inventory, std::get<catalog::InHole>(*found), target)
                             : std::string(base::Message(found.status())));
 }
 

@@ -39,7 +39,7 @@ function planContent(cluster, {result: point, warnings: texts}) {
     warnings(texts),
     facts(['Revision', point.revision, timeText(parseTime(point.time))],
       ['To fetch', sizeText(point.bytes_to_fetch), `a snapshot and ${plural(point.replayed_revisions, 'revision')}`],
-      ['Would be lost', plural(point.revisions_after, 'revision'), `at ${timeText(Date.now()).slice(11)}, and any that are not backed up`]),
+      ['Would be lost, at least', plural(point.revisions_after, 'revision'), `at ${timeText(Date.now()).slice(11)}, and any that are not backed up`]),
     step('Roll the cluster back: prints the runbook', point.commands.plan),
     step('Or restore into a directory', point.commands.restore),
     h('p.small', h('a', {href: link(cluster, 'changes', {since: isoTime(time - 5 * MINUTE), until: isoTime(time + 15 * MINUTE)})},

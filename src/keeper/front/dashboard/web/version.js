@@ -45,7 +45,7 @@ export function versionItem(page, version, versions, open) {
     badge(TONES[version.change], version.change),
     h('.stack',
       h('p', version.summary && [h('span.what', version.summary), ' '], version.manager && ['by ', h('code', version.manager), ' '],
-        !(deleted && version.in_snapshot_only) && h('span.small.muted', `revision ${revision}`, !deleted && `, ${sizeText(version.bytes)}`)),
+        h('span.small.muted', deleted && version.in_snapshot_only ? 'not in the archive' : `revision ${revision}`, !deleted && `, ${sizeText(version.bytes)}`)),
       version.skipped && h('p.small.muted', `The backups lack ${plural(version.skipped, 'version')} before it.`),
       deleted && undo && command(undo),
       h('.row.views',
