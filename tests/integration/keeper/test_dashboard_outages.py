@@ -73,7 +73,7 @@ def open_tab(browser, cleanup):
 @pytest.fixture
 def site(new_rig):
     """A protected cluster with a passed drill and a mass deletion."""
-    r = new_rig("engram", segment=2, cluster_more=f"drill: {{server: {ENGRAM}}}")
+    r = new_rig("engram", segment=2, cluster_more=f"drill: {{every: never, server: {ENGRAM}}}")
     r.url = add_dashboard(r.keeper)
     workload = Workload(r.client, 1)
     workload.create_namespace("shop", list("abcdef"))
