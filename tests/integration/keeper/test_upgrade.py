@@ -1,4 +1,4 @@
-"""A rolling upgrade: the keeper of an earlier release and this one share a store, and take over each other's state directories."""
+"""A rolling upgrade: the keeper of an earlier release and this one share a store, and this one takes over its state directory."""
 import contextlib
 import json
 import shutil
@@ -32,60 +32,65 @@ class Upgrade:
         self.states[revision] = self.client.state()[1]
         return revision
 
-    def both_verify_and_restore(self, revisions):
-        for which, host in zip(("old", "new"), self.hosts, strict=True):
-            with self.release(which):
-                verified = host.json("verify", "--all", "--deep")
-                assert verified["ok"] and not verified["strangers"], (which, verified)
-                assert len(host.windows()) == 1, "the history was split"
-                for revision in revisions:
-                    folder, _ = host.restore(revision, "restored", "--no-bump")
-                    server = rig.Member("engram", folder)
-                    server.name = "default"
-                    try:
-                        assert server.start().client().state() == (revision, self.states[revision]), which
-                    finally:
-                        server.kill()
-                    shutil.rmtree(folder)
+    def verify_and_restore(self, host, revisions):
+        verified = host.json("verify", "--all", "--deep")
+        assert verified["ok"] and not verified["strangers"], verified
+        assert len(host.windows()) == 1, "the history was split"
+        for revision in revisions:
+            folder, _ = host.restore(revision, "restored", "--no-bump")
+            server = rig.Member("engram", folder)
+            server.name = "default"
+            try:
+                assert server.start().client().state() == (revision, self.states[revision])
+            finally:
+                server.kill()
+            shutil.rmtree(folder)
 
 
-@pytest.fixture(params=["e091f35", "4f92a9c7"])
+@pytest.fixture(params=[pytest.param("e091f35", marks=pytest.mark.slow), pytest.param("4f92a9c7", marks=pytest.mark.slow), "7bbe8a13"])
 def upgrade(request, member, new_keeper, store, monkeypatch):
     return Upgrade(request.param, member, new_keeper([member], stores=0), new_keeper([member], stores=0), store, monkeypatch)
 
 
-def test_daemons_of_both_releases_share_a_store_and_change_places(upgrade):
+def test_daemons_of_both_releases_share_a_store_until_both_are_new(upgrade):
     archived = []
-    for releases in (("old", "new"), ("new", "old")):
+    for releases in (("old", "old"), ("old", "new"), ("new", "new")):
         for which, host in zip(releases, upgrade.hosts, strict=True):
             with upgrade.release(which):
                 host.start()
         upgrade.change()
-        for which, host in zip(reversed(releases), upgrade.hosts, strict=True):
-            with upgrade.release(which):  # the command of one release calls the daemon of the other
+        for which, host in zip(releases, upgrade.hosts, strict=True):
+            with upgrade.release(which):
                 host.ok("backup")
         archived.append(upgrade.change())
         for host in upgrade.hosts:
             host.archived(archived[-1])
             host.stop()
     assert len({o["writer"] for o in upgrade.hosts[0].json("list", "--all")}) == 2
-    upgrade.both_verify_and_restore(archived)
+    upgrade.verify_and_restore(upgrade.hosts[0], archived)
 
 
-@pytest.mark.parametrize(("pins", "prunes"), [("old", "new"), ("new", "old")])
-def test_a_prune_by_one_release_keeps_the_pin_of_the_other(upgrade, pins, prunes):
-    first, second = upgrade.hosts
+@pytest.mark.parametrize("checkpoints", [0, 3])
+def test_the_old_release_deletes_nothing_beside_the_new_one_which_keeps_its_pin(upgrade, checkpoints):
+    old, new = upgrade.hosts
+    pinned = upgrade.change()
+    with upgrade.release("old"):
+        old.ok("keep", old.json("backup")["name"])
     for _ in range(3):
-        for which, host in ((pins, first), (prunes, second)):
-            upgrade.change()
-            with upgrade.release(which):
-                host.ok("backup")
-    with upgrade.release(pins):
-        oldest = min(first.json("list"), key=lambda o: o["last_revision"])
-        first.ok("keep", oldest["name"])
-        first.ok("repair")  # writes a checkpoint
-    second.configure(cluster_more=ONE_SNAPSHOT)
-    with upgrade.release(prunes):
-        assert second.json("prune", "--yes")
-        second.ok("repair")
-    upgrade.both_verify_and_restore([oldest["last_revision"], max(upgrade.states)])
+        upgrade.change()
+        new.ok("backup")
+    for _ in range(checkpoints):
+        new.ok("repair")  # writes one, and shortens the log
+    for host in upgrade.hosts:
+        host.configure(cluster_more=ONE_SNAPSHOT)
+
+    before = set(new.objects())
+    upgrade.change()
+    with upgrade.release("old"):
+        old.ok("backup")
+        assert old.run("prune", "--yes").code != rig.OK
+        old.run("repair")
+    assert before <= set(new.objects())
+
+    assert new.json("prune", "--yes")
+    upgrade.verify_and_restore(new, [pinned, max(upgrade.states)])

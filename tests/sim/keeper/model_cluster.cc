@@ -29,6 +29,7 @@ constexpr uint64_t kRaftIndexesOfEra = 1'000'000'000;
 constexpr int kExpiringKeys = 12;
 constexpr int64_t kLease = 77;
 
+constexpr char kWrong[] = " (wrong)";
 constexpr char kSecret[] = "/registry/secrets/default/one";
 constexpr std::string_view kEncrypted = "k8s:enc:aescbc:v1:";
 
@@ -44,7 +45,7 @@ std::string StoredRow(const Row& row, bool wrong) {
     mvcc::AppendKeyValue({.key = row.key}, &stored);
     return stored;
   }
-  const std::string bytes = row.value->bytes + (wrong ? " (wrong)" : "");
+  const std::string bytes = row.value->bytes + (wrong ? kWrong : "");
   mvcc::AppendKeyValue({.key = row.key,
                         .create_revision = row.value->create_revision,
                         .mod_revision = row.value->mod_revision,
@@ -297,6 +298,20 @@ std::optional<size_t> ModelCluster::Leader() const {
 const Replica& ModelCluster::ReplicaOf(size_t member) const {
   const std::optional<Replica>& behind = members_.at(member).behind;
   return behind.has_value() ? *behind : committed_;
+}
+
+Keys ModelCluster::KeysAt(size_t member, int64_t revision) const {
+  Keys keys;
+  for (const Row& row : ReplicaOf(member).rows) {
+    if (row.revision > revision) break;
+    if (!row.value.has_value()) {
+      keys.erase(row.key);
+      continue;
+    }
+    keys[row.key] = *row.value;
+    if (IsWrongRow(row, members_.at(member))) keys[row.key].bytes += kWrong;
+  }
+  return keys;
 }
 
 bool ModelCluster::Corrupt(size_t member) {

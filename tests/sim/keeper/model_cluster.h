@@ -145,6 +145,8 @@ class ModelCluster {
   std::optional<size_t> Leader() const;
   const Member& member(size_t index) const { return members_.at(index); }
   const Replica& ReplicaOf(size_t member) const;
+  // What a member serves at a revision, with its wrong value.
+  Keys KeysAt(size_t member, int64_t revision) const;
   const Replica& committed() const { return committed_; }
   const std::vector<Era>& eras() const { return eras_; }
   size_t era() const { return eras_.size() - 1; }

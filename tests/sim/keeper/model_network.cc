@@ -21,6 +21,15 @@ absl::Status NotForLearner() {
   return absl::FailedPreconditionError("etcdserver: rpc not supported for learner");
 }
 
+void Fill(const std::string& key, const Value& value, mvccpb::KeyValue* kv) {
+  kv->set_key(key);
+  kv->set_value(value.bytes);
+  kv->set_create_revision(value.create_revision);
+  kv->set_mod_revision(value.mod_revision);
+  kv->set_version(value.version);
+  kv->set_lease(value.lease);
+}
+
 // One process's connection to one host.
 struct Link {
   ModelCluster& real;
@@ -128,10 +137,7 @@ class WatchStream final : public ModelStream {
         event.set_type(mvccpb::Event::DELETE);
         continue;
       }
-      kv.set_value(value->bytes);
-      kv.set_create_revision(value->create_revision);
-      kv.set_version(value->version);
-      kv.set_lease(value->lease);
+      Fill(row->key, *value, &kv);
     }
     next_ = replica.revision + 1;
     return ReadResult::kMessage;
@@ -182,13 +188,8 @@ class ModelClient final : public client::Client {
       return link_.ReachQuorum();
     }
     CHECK(method == client::kRange.name);
-    if (!lies_.stale_reads) RETURN_IF_ERROR(link_.ReachQuorum());
-    const int64_t revision = static_cast<const pb::RangeRequest&>(request).revision();
-    if (revision > 0 && revision < link_.replica().compacted) {
-      return absl::OutOfRangeError("etcdserver: mvcc: required revision has been compacted");
-    }
-    link_.Fill(static_cast<pb::RangeResponse*>(response)->mutable_header());
-    return absl::OkStatus();
+    return Range(static_cast<const pb::RangeRequest&>(request),
+                 static_cast<pb::RangeResponse*>(response));
   }
 
   absl::StatusOr<std::unique_ptr<client::Stream>> OpenStream(std::string_view method,
@@ -210,6 +211,30 @@ class ModelClient final : public client::Client {
     response->set_raftindex(link_.replica().raft_index);
     response->set_version("3.7.3");
     response->set_islearner(link_.condition() == Condition::kLearner);
+    return absl::OkStatus();
+  }
+
+  absl::Status Range(const pb::RangeRequest& request, pb::RangeResponse* response) const {
+    if (!lies_.stale_reads && !request.serializable()) RETURN_IF_ERROR(link_.ReachQuorum());
+    const Replica& replica = link_.replica();
+    const int64_t revision = request.revision() > 0 ? request.revision() : replica.revision;
+    if (revision < replica.compacted) {
+      return absl::OutOfRangeError("etcdserver: mvcc: required revision has been compacted");
+    }
+    if (revision > replica.revision) {
+      return absl::OutOfRangeError("etcdserver: mvcc: required revision is a future revision");
+    }
+    link_.Fill(response->mutable_header());
+    if (request.count_only()) return absl::OkStatus();
+
+    // A member may send fewer keys than it was asked for. So some reads outlast a segment.
+    constexpr int kPageKeys = 6;
+    for (const auto& [key, value] : link_.cluster().KeysAt(link_.member, revision)) {
+      if (key < request.key()) continue;
+      response->set_more(response->kvs_size() == kPageKeys);
+      if (response->more()) break;
+      Fill(key, value, response->add_kvs());
+    }
     return absl::OkStatus();
   }
 

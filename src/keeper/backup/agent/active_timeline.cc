@@ -17,6 +17,7 @@ namespace {
 constexpr std::string_view kBacklog = "";
 // So much longer than a segment's interval, a pause in the writes is a quiet time.
 constexpr base::Duration kQuietAfter = std::chrono::seconds(5);
+constexpr size_t kArchiveStatesMax = 2'000'000;
 
 // When the cluster had nothing later than the snapshot; 0: unknown, since a survivor may lag.
 catalog::Time NewestAt(const catalog::Object& snapshot) {
@@ -93,6 +94,12 @@ void ActiveTimeline::OnMark(const capture::HistoryMark& now) {
   if (now.quorum && !state_.mark.members.empty() && !capture::HaveSameMembers(state_.mark, now)) {
     triggers_.Want("the members changed");
   }
+  // An older etcd does not open the snapshot from before a downgrade.
+  if (now.quorum && state_.last_full.has_value() && !now.storage_versions.empty() &&
+      std::exchange(storage_versions_, now.storage_versions) != now.storage_versions &&
+      now.storage_versions != std::set{*state_.last_full->storage_version}) {
+    triggers_.Want("the storage version changed");
+  }
   capture::Advance(now, &state_.mark);
 }
 
@@ -112,6 +119,18 @@ void ActiveTimeline::OnStoredSnapshot(const catalog::Object& snapshot) {
   const base::MutexLock lock(mutex_);
   newest_stored_ = snapshot;
   state_.mark.raft_index = std::max(state_.mark.raft_index, snapshot.raft_index);
+}
+
+void ActiveTimeline::OnStoredStates(std::vector<catalog::Object> newest) {
+  const base::MutexLock lock(mutex_);
+  stored_states_ = std::move(newest);
+  if (!state_.last_full.has_value() || state_.alarm.has_value()) return;
+  for (const catalog::Object& other : stored_states_) {
+    const events::StateDigest own = archive_states_.At(other.last_revision);
+    if (other.last_revision > state_.last_full->last_revision && own != 0 && own != other.state) {
+      triggers_.Want("another keeper has other data");
+    }
+  }
 }
 
 void ActiveTimeline::OnStoredMarks(SnapshotMarks marks) {
@@ -151,12 +170,17 @@ void ActiveTimeline::OnDistrusted(const catalog::Object& snapshot) {
 
 capture::ArchivePosition ActiveTimeline::ResumeArchive() {
   const base::MutexLock lock(mutex_);
+  // A snapshot holds those revisions too, and shows whether the cluster still has that history.
+  if (std::exchange(state_.archive.unproven, false)) triggers_.Want("the last run was not proven");
   if (state_.archive.revision != 0) return state_.archive;
   // After the last snapshot, where there is one: else what came since would be in neither.
   const std::optional<catalog::Object>& last = state_.last_full;
   if (last.has_value() && last->timeline == id_) {
     state_.archive.revision = last->last_revision;
     state_.archive.at = NewestAt(*last);
+  } else if (!stored_states_.empty()) {
+    // Only there can it see whether the cluster still has the timeline's history.
+    state_.archive.revision = stored_states_.back().last_revision;
   } else {
     state_.archive.revision = state_.mark.revision;
     state_.archive.at = state_.mark.quorum ? clock_.Wall() : catalog::Time(0);
@@ -164,25 +188,65 @@ capture::ArchivePosition ActiveTimeline::ResumeArchive() {
   return state_.archive;
 }
 
+std::vector<capture::KnownState> ActiveTimeline::ExpectedStates() const {
+  const base::MutexLock lock(mutex_);
+  const capture::ArchivePosition& position = state_.archive;
+  std::vector<capture::KnownState> expected;
+  if (position.state != 0)
+    expected.push_back({position.revision, position.state, position.member_id});
+  const int64_t from = position.revision;
+  const auto add = [&](const catalog::Object& o) {
+    if (o.state == 0 || o.last_revision < from) return;
+    if (catalog::IsDisputed(o) || catalog::IsDistrusted(o)) return;
+    expected.push_back({o.last_revision, o.state, o.member_id});
+  };
+  if (state_.last_full.has_value()) add(*state_.last_full);
+  for (const catalog::Object& stored : stored_states_) add(stored);
+  return expected;
+}
+
+void ActiveTimeline::AddArchiveStateLocked(int64_t revision, events::StateDigest state,
+                                           uint64_t member_id) {
+  if (std::exchange(archive_member_, member_id) != member_id) archive_states_ = {};
+  if (archive_states_.digests.size() >= kArchiveStatesMax) {
+    archive_states_.ForgetBefore(revision - static_cast<int64_t>(kArchiveStatesMax / 2));
+  }
+  archive_states_.Append(revision, state);
+}
+
+void ActiveTimeline::OnKeysRead(const capture::States& states,
+                                const capture::ArchivePosition& position) {
+  const base::MutexLock lock(mutex_);
+  for (int64_t revision = states.first; revision <= states.last(); ++revision) {
+    AddArchiveStateLocked(revision, states.At(revision), position.member_id);
+  }
+  state_.archive = position;
+  if (std::exchange(state_.archive.unproven, false))
+    triggers_.Want("some revisions were not proven");
+}
+
+void ActiveTimeline::OnWitness() {
+  const base::MutexLock lock(mutex_);
+  head_wanted_ = true;
+}
+
 void ActiveTimeline::OnRevision(const capture::WholeRevision& revision, uint64_t member_id) {
   const int64_t number = revision.view.revision;
   const base::Duration now = clock_.Monotonic();
   const base::MutexLock lock(mutex_);
-  if (std::exchange(archive_member_, member_id) != member_id) archive_rows_.Clear();
-  archive_rows_.Append(number, revision.digest);
-  archive_rows_.checksums().Append(number, revision.put_crcs);
+  if (revision.view.state != 0) AddArchiveStateLocked(number, revision.view.state, member_id);
   state_.mark.revision = std::max(state_.mark.revision, number);
   if (state_.last_full.has_value()) {
     triggers_.OnRevision(*state_.last_full, number, revision.keys_added);
   }
   if (now - std::exchange(last_revision_at_, now) > policy_.segment_every + kQuietAfter) {
-    writes_resumed_ = true;
+    head_wanted_ = true;
   }
 }
 
-bool ActiveTimeline::TakeWritesResumed() {
+bool ActiveTimeline::TakeHeadWanted() {
   const base::MutexLock lock(mutex_);
-  return std::exchange(writes_resumed_, false);
+  return std::exchange(head_wanted_, false);
 }
 
 void ActiveTimeline::OnSubmitted(std::string name) {
@@ -216,13 +280,11 @@ std::optional<catalog::Hole> ActiveTimeline::SkipArchiveTo(int64_t revision,
       .to = clock_.Wall(),
       .why = fmt::format("compacted at {} before it was archived", snapshot.compact_revision)};
   state_.archive.revision = std::max(state_.archive.revision, revision);
-  state_.archive.digest.reset();
-  state_.archive.row_crcs.clear();
+  state_.archive.state = 0;
   coverage_.Submitted(snapshot.name);
   // What the snapshot has after `revision` may have come at any time since the gap began.
   state_.archive.at =
       revision < snapshot.last_revision ? gap.from : std::max(gap.from, NewestAt(snapshot));
-  archive_rows_.Clear();
   if (gap.last_revision < gap.first_revision) return std::nullopt;
   return gap;
 }
@@ -232,9 +294,12 @@ void ActiveTimeline::RequestSnapshot(std::string why) {
   triggers_.Want(std::move(why));
 }
 
-void ActiveTimeline::OnAuthVersion(const std::string& version) {
+void ActiveTimeline::OnRights(uint64_t rights) {
   const base::MutexLock lock(mutex_);
-  if (version != state_.auth_version) triggers_.Want("users or roles changed");
+  if (!state_.last_full.has_value() || rights <= std::max(rights_, state_.last_full->rights))
+    return;
+  rights_ = rights;
+  triggers_.Want("users or roles changed");
 }
 
 ActiveTimeline::SnapshotNeed ActiveTimeline::NeedForSnapshot() const {
@@ -273,7 +338,7 @@ void ActiveTimeline::AdoptSnapshot(const catalog::Object& snapshot) {
   }
   state_.last_full = snapshot;
   triggers_.ForgetKeys();
-  archive_rows_.checksums().ForgetThrough(snapshot.last_revision);
+  archive_states_.ForgetBefore(snapshot.compact_revision);
   writer_->depot->AdoptSnapshot(snapshot.name);
 }
 
@@ -307,18 +372,29 @@ void ActiveTimeline::EndSnapshot(bool taken) {
   triggers_.End(taken);
 }
 
-bool ActiveTimeline::WithArchiveWitness(absl::FunctionRef<bool(const Witness&)> use) const {
+std::vector<Delivery> ActiveTimeline::Deliveries(
+    const std::optional<catalog::Object>& previous) const {
   const base::MutexLock lock(mutex_);
-  return use({.name = "archive", .member_id = archive_member_, .rows = &archive_rows_});
+  std::vector<Delivery> deliveries = {
+      {std::string(kArchiveName), archive_member_, archive_states_}};
+  if (!previous.has_value()) return deliveries;
+  const std::optional<catalog::Object>& own = state_.last_full;
+  // Earlier ones were compared with an earlier snapshot, and a person may have settled that.
+  for (const catalog::Object& stored : stored_states_) {
+    if (stored.last_revision > own.value_or(*previous).last_revision)
+      deliveries.push_back(DeliveryOf(stored));
+  }
+  deliveries.push_back(DeliveryOf(*previous));
+  if (own.has_value() && own->name != previous->name) deliveries.push_back(DeliveryOf(*own));
+  return deliveries;
 }
 
-void ActiveTimeline::OnSnapshot(const catalog::Object& snapshot, const std::string& auth_version) {
+void ActiveTimeline::OnSnapshot(const catalog::Object& snapshot) {
   const base::MutexLock lock(mutex_);
   const bool only_scheduled =
       state_.last_full.has_value() && state_.archive.revision != 0 && !triggers_.was_requested();
   state_.last_full = snapshot;
-  archive_rows_.checksums().ForgetThrough(snapshot.last_revision);
-  state_.auth_version = auth_version;
+  archive_states_.ForgetBefore(snapshot.compact_revision);
   state_.history_break.reset();
   const std::optional<OpenAlarm> raised = AlarmOf(snapshot);
   SetAlarmLocked(raised.has_value() ? raised : state_.alarm);

@@ -10,8 +10,8 @@
 #include <optional>
 #include <set>
 #include <string>
+#include <vector>
 
-#include "absl/functional/function_ref.h"
 #include "agent/proofs.h"
 #include "agent/results.h"
 #include "agent/state_file.h"
@@ -52,6 +52,8 @@ class ActiveTimeline {
   std::set<std::string> outlived() const;
   // The newest snapshot of it in the stores, by any keeper.
   void OnStoredSnapshot(const catalog::Object& snapshot);
+  // NewestStates() of it. One that differs from this keeper's archive calls for a snapshot.
+  void OnStoredStates(std::vector<catalog::Object> newest);
   void OnStoredMarks(SnapshotMarks marks);
   SnapshotMarks stored_marks() const;
   // Follows the alarm in the stores, and its acceptance. Returns whether the state has changed.
@@ -61,11 +63,16 @@ class ActiveTimeline {
 
   // --- the archive ---
 
-  // Where it continues.
+  // Where the next run begins.
   capture::ArchivePosition ResumeArchive();
+  // What it must find from there on, whichever keeper has recorded it.
+  std::vector<capture::KnownState> ExpectedStates() const;
+  void OnKeysRead(const capture::States& states, const capture::ArchivePosition& position);
+  void OnWitness();
   void OnRevision(const capture::WholeRevision& revision, uint64_t member_id);
-  // Whether writes began after a quiet time, since the last call.
-  bool TakeWritesResumed();
+  // Whether the log should reach the stores now: since the last call, writes began after a quiet
+  // time, or a witness was recorded.
+  bool TakeHeadWanted();
   // A segment or a snapshot went into the spool.
   void OnSubmitted(std::string name);
   // As capture::ArchiveSink's. OnWatched returns whether the position moved.
@@ -78,7 +85,7 @@ class ActiveTimeline {
   // --- snapshots ---
 
   void RequestSnapshot(std::string why);
-  void OnAuthVersion(const std::string& version);
+  void OnRights(uint64_t rights);
   enum class SnapshotNeed { kNone, kScheduled, kRequired };
   SnapshotNeed NeedForSnapshot() const;
   // Whether nothing casts doubt on the backups, so that another keeper's snapshot would do.
@@ -93,12 +100,14 @@ class ActiveTimeline {
   // Why the next snapshot is suspect if the last one is and no store has it: the next may get there
   // first, or alone, and the alarm must come with it. Otherwise empty.
   std::string UnstoredSuspicion() const;
-  // Calls `use` with the archive's rows, which stay unchanged meanwhile.
-  bool WithArchiveWitness(absl::FunctionRef<bool(const Witness&)> use) const;
+  // What the snapshot after `previous` is compared with.
+  std::vector<Delivery> Deliveries(const std::optional<catalog::Object>& previous) const;
   // The snapshot went into the spool.
-  void OnSnapshot(const catalog::Object& snapshot, const std::string& auth_version);
+  void OnSnapshot(const catalog::Object& snapshot);
 
  private:
+  void AddArchiveStateLocked(int64_t revision, events::StateDigest state, uint64_t member_id)
+      ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
   void CoverLocked(catalog::Time at, StoredCoverage& coverage)
       ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
   void SetAlarmLocked(std::optional<OpenAlarm> alarm) ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
@@ -119,10 +128,14 @@ class ActiveTimeline {
   std::optional<catalog::Object> newest_stored_ ABSL_GUARDED_BY(mutex_);
   SnapshotMarks stored_marks_ ABSL_GUARDED_BY(mutex_);
   std::set<std::string> outlived_ ABSL_GUARDED_BY(mutex_);
-  capture::RowDigests archive_rows_ ABSL_GUARDED_BY(mutex_);
+  std::vector<catalog::Object> stored_states_ ABSL_GUARDED_BY(mutex_);
+  // The last ones that were seen. Each calls for one snapshot at most.
+  uint64_t rights_ ABSL_GUARDED_BY(mutex_) = 0;
+  std::set<std::string> storage_versions_ ABSL_GUARDED_BY(mutex_);
+  capture::States archive_states_ ABSL_GUARDED_BY(mutex_);
   uint64_t archive_member_ ABSL_GUARDED_BY(mutex_) = 0;  // that sent them
   base::Duration last_revision_at_ ABSL_GUARDED_BY(mutex_);
-  bool writes_resumed_ ABSL_GUARDED_BY(mutex_) = false;
+  bool head_wanted_ ABSL_GUARDED_BY(mutex_) = false;
 };
 
 }  // namespace agent

@@ -2,11 +2,13 @@
 
 #include <fmt/format.h>
 
+#include <algorithm>
 #include <optional>
 #include <utility>
 
 #include "base/log.h"
 #include "base/status.h"
+#include "capture/membership.h"
 #include "catalog/coverage.h"
 #include "catalog/windows.h"
 
@@ -45,7 +47,12 @@ base::Duration ArchiveJob::Step() {
     if (const absl::Status stalled = archiver_->stalled(); !stalled.ok()) {
       return Retry(base::Annotate(stalled, "a segment cannot be stored"));
     }
-    error_.Set("");
+    const absl::Status unproven = archiver_->unproven();
+    error_.Set(
+        unproven.ok()
+            ? ""
+            : fmt::format("new revisions are not proven, because the keys cannot be read: {}",
+                          client::ErrorText(unproven)));
     return base::Duration(0);
   }
 
@@ -72,7 +79,11 @@ absl::Status ArchiveJob::StartWatch() {
                                    .segment_bytes_max = policy.segment_bytes_max,
                                    .seal = context_.keys.seal,
                                    .keeper_version = ENGRAM_VERSION,
-                                   .position = timeline_->ResumeArchive()};
+                                   .position = timeline_->ResumeArchive(),
+                                   .expected = timeline_->ExpectedStates(),
+                                   .avoided_member = avoided_member_};
+  std::erase_if(options.expected,
+                [&](const auto& known) { return disputed_.contains(known.digest); });
   const repository::Environment& env = context_.env;
   capture::ArchiveSink& sink = *this;
   const std::lock_guard lock(mutex_);
@@ -107,10 +118,39 @@ absl::Status ArchiveJob::AfterWatch(const capture::ArchiveEnd& end) {
       return CloseGap(/*past_snapshot=*/false);
     case capture::ArchiveEnd::Why::kAnotherHistory:
       return tracker_.OnDiverged(*timeline_, end.text);
+    case capture::ArchiveEnd::Why::kOtherState:
+      return AfterOtherState(end);
     case capture::ArchiveEnd::Why::kFailed:
       break;
   }
   return absl::UnavailableError(end.text);
+}
+
+// The history broke, unless the other voters show that only one member's data is wrong.
+absl::Status ArchiveJob::AfterOtherState(const capture::ArchiveEnd& end) {
+  RETURN_IF_ERROR(tracker_.Check());
+  if (tracker_.current() != timeline_) return absl::OkStatus();
+  const capture::HistoryMark mark = timeline_->state().mark;
+  if (capture::VoterCount(mark.members) <= 1) return tracker_.OnDiverged(*timeline_, end.text);
+
+  const std::vector<capture::KnownState> others = tracker_.cluster().StatesOfVoters(
+      mark, end.found.member_id, end.found.revision, kMemberTimeout);
+  const auto others_have = [&](const capture::KnownState& state) {
+    return std::ranges::count(others, state.digest, &capture::KnownState::digest) > 0;
+  };
+  const uint64_t recorder = end.expected.member_id;
+  const bool recorder_left =
+      recorder != 0 && std::ranges::count(mark.members, recorder, &catalog::Member::id) == 0;
+  if (!others_have(end.expected) && !recorder_left)
+    return tracker_.OnDiverged(*timeline_, end.text);
+
+  LOG_ERROR("members disagree: compare `etcdctl endpoint hashkv --cluster`",
+            {"cluster", context_.cluster.name}, {"revision", end.found.revision},
+            {"member", fmt::format("{:x}", end.found.member_id)});
+  if (others_have(end.expected) && !others_have(end.found)) avoided_member_ = end.found.member_id;
+  disputed_.insert(end.expected.digest);
+  timeline_->RequestSnapshot("members disagree");
+  return absl::OkStatus();
 }
 
 // Compaction overtook the archive. A snapshot holds what is still there; the rest is lost, and that
@@ -160,6 +200,25 @@ void ArchiveJob::Seen(const capture::WholeRevision& revision, uint64_t member_id
   timeline_->OnRevision(revision, member_id);
   if (observer_) observer_(timeline_->id(), revision);
 }
+
+void ArchiveJob::KeysRead(const capture::States& states, const capture::ArchivePosition& position) {
+  timeline_->OnKeysRead(states, position);
+  tracker_.Save();
+}
+
+// The heartbeat takes it to the stores, which may be slow.
+absl::Status ArchiveJob::Witness(const catalog::Witness& witness) {
+  absl::Status recorded = timeline_->writer()->log->Append({ledger::Witnessed{witness}});
+  if (recorded.ok()) {
+    timeline_->OnWitness();
+  } else {
+    LOG_WARN("cannot record the digests of the first segments; a snapshot will prove them",
+             {"cluster", context_.cluster.name}, {"error", recorded});
+  }
+  return recorded;
+}
+
+void ArchiveJob::Rights(uint64_t rights) { timeline_->OnRights(rights); }
 
 void ArchiveJob::Watched(const capture::ArchivePosition& position, base::Duration at) {
   if (timeline_->OnWatched(position, at)) tracker_.Save();

@@ -1,4 +1,4 @@
-// Keeps the archive going: runs one watch after another (capture::Archiver), submits its segments,
+// Keeps the archive going: begins one run after another (capture::Archiver), submits its segments,
 // and closes gaps with a snapshot. Step() and Finish() from one thread, the rest from any. Requires
 // an attached tracker.
 #pragma once
@@ -8,6 +8,7 @@
 #include <functional>
 #include <memory>
 #include <mutex>
+#include <set>
 #include <string>
 
 #include "agent/context.h"
@@ -42,6 +43,7 @@ class ArchiveJob final : private capture::ArchiveSink {
  private:
   absl::Status StartWatch();
   absl::Status AfterWatch(const capture::ArchiveEnd& end);
+  absl::Status AfterOtherState(const capture::ArchiveEnd& end);
   // `past_snapshot`: the archive continues after the snapshot, not after the compacted revision.
   absl::Status CloseGap(bool past_snapshot);
   base::Duration Retry(const absl::Status& why);
@@ -50,6 +52,9 @@ class ArchiveJob final : private capture::ArchiveSink {
   std::string NewPath(const std::string& name) override;
   absl::Status Segment(catalog::Object object, const std::string& path) override;
   void Seen(const capture::WholeRevision& revision, uint64_t member_id) override;
+  void KeysRead(const capture::States& states, const capture::ArchivePosition& position) override;
+  absl::Status Witness(const catalog::Witness& witness) override;
+  void Rights(uint64_t rights) override;
   void Watched(const capture::ArchivePosition& position, base::Duration at) override;
   void Covered(base::Duration at) override;
   base::Duration LongerInterval() override;
@@ -65,7 +70,11 @@ class ArchiveJob final : private capture::ArchiveSink {
 
   std::shared_ptr<ActiveTimeline> timeline_;  // of the watch; may no longer be the current one
   int gap_attempts_ = 0;                      // since the last segment
-  std::mutex mutex_;                          // held to replace archiver_, and by Interrupt()
+  // After members were found to disagree: the one that stands alone, and what is not looked for
+  // again.
+  uint64_t avoided_member_ = 0;
+  std::set<events::StateDigest> disputed_;
+  std::mutex mutex_;  // held to replace archiver_, and by Interrupt()
   std::unique_ptr<capture::Archiver> archiver_;
 };
 

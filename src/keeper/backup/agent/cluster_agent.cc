@@ -64,7 +64,7 @@ class ClusterAgent::Impl {
     return locked;
   }
 
-  absl::Status Attach() {
+  absl::Status Attach(bool needs_a_store) {
     const std::lock_guard lock(attach_mutex_);
     if (scheduler.stopping()) return absl::CancelledError("stopped");
     if (tracker.current() != nullptr) return absl::OkStatus();
@@ -76,7 +76,7 @@ class ClusterAgent::Impl {
     RETURN_IF_ERROR(
         capture::RemoveLeftSnapshot(context.env.files, context.PathOf(repository::kScratchName)));
     // Before the cluster is called: a dead one's last segments must reach the stores.
-    RETURN_IF_ERROR(writers.Open());
+    RETURN_IF_ERROR(writers.Open(needs_a_store));
     return tracker.Attach();
   }
 
@@ -107,7 +107,7 @@ class ClusterAgent::Impl {
 
  private:
   base::Duration AttachStep() {
-    const absl::Status attached = Attach();
+    const absl::Status attached = Attach(/*needs_a_store=*/false);
     if (scheduler.stopping()) return Job::kDone;
     attach_error_.Set(std::string(base::Message(attached)));
     if (!attached.ok()) return kAttachRetryAfter;
@@ -188,7 +188,7 @@ absl::StatusOr<std::unique_ptr<ClusterAgent>> ClusterAgent::Create(repository::E
 }
 
 absl::StatusOr<bool> ClusterAgent::Own() { return impl_->Own(); }
-absl::Status ClusterAgent::Attach() { return impl_->Attach(); }
+absl::Status ClusterAgent::Attach() { return impl_->Attach(/*needs_a_store=*/true); }
 
 absl::StatusOr<BackupResult> ClusterAgent::TakeSnapshot(const SnapshotProgress& progress) {
   RETURN_IF_ERROR(Attach());

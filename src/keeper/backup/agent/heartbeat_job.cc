@@ -22,7 +22,7 @@ base::Duration HeartbeatJob::Step() {
   const bool first = timeline_ != timeline->id() || clock_watch_.steps() != clock_steps_;
   // The stores last heard of an idle cluster up to a minute ago. Until the next segment, that would
   // look like a minute of writes that are not backed up.
-  const bool writes_resumed = timeline->TakeWritesResumed();
+  const bool writes_resumed = timeline->TakeHeadWanted();
   if (!first && !writes_resumed && clock.Monotonic() < due_) return kPollEvery;
 
   timeline_ = timeline->id();

@@ -4,6 +4,7 @@
 
 #include <algorithm>
 #include <chrono>
+#include <map>
 #include <utility>
 #include <vector>
 
@@ -80,6 +81,7 @@ const capture::HistoryMark* RememberedMark(const std::optional<StateFile>& remem
 std::string WhyEnded(const catalog::Inventory& stored, const HistoryEvidence& evidence,
                      const catalog::Timeline& timeline) {
   if (Remembers(evidence, timeline) && !evidence.diverged.empty()) return evidence.diverged;
+  if (evidence.foreign.contains(timeline)) return "the cluster does not have its data";
   const std::string why =
       capture::WhyAnotherHistory(KnownMark(stored, evidence.remembered, timeline), evidence.now);
   return why.empty() && evidence.ended.contains(timeline) ? kRunsAgain : why;
@@ -92,6 +94,7 @@ bool CanOutlive(const catalog::Inventory& stored, const HistoryEvidence& evidenc
   if (catalog::OutlivedBy(stored, later).contains(own.Name())) return false;
   // To return from a timeline that was the cluster's by right is another break.
   if (Remembers(evidence, later) && !catalog::IsUnaccepted(stored, later)) return false;
+  if (evidence.foreign.contains(later) && !catalog::IsUnaccepted(stored, own)) return true;
   const capture::HistoryMark& now = evidence.now;
   const capture::HistoryMark other = KnownMark(stored, evidence.remembered, later);
   if (other.cluster_id != now.cluster_id || capture::MemberThatIsBack(other, now) != 0) return true;
@@ -267,6 +270,20 @@ capture::HistoryMark KnownMark(const catalog::Inventory& stored,
   mark.raft_index = std::max(mark.raft_index, own.raft_index);
   mark.former_members.insert(own.former_members.begin(), own.former_members.end());
   return mark;
+}
+
+std::vector<catalog::Object> NewestStates(const catalog::Inventory& stored,
+                                          const catalog::Timeline& timeline) {
+  std::map<std::pair<std::string, catalog::Kind>, const catalog::Object*> by_writer;
+  for (const catalog::Object& o : stored.objects) {
+    if (o.timeline != timeline || o.state == 0 || o.pruned || catalog::IsDistrusted(o)) continue;
+    const catalog::Object*& newest = by_writer[{*o.writer, o.kind}];
+    if (newest == nullptr || o.last_revision >= newest->last_revision) newest = &o;
+  }
+  std::vector<catalog::Object> all;
+  for (const auto& [writer, newest] : by_writer) all.push_back(*newest);
+  std::ranges::stable_sort(all, {}, &catalog::Object::last_revision);
+  return all;
 }
 
 std::optional<catalog::Timeline> ExpectedTimeline(const catalog::Inventory& stored,

@@ -4,7 +4,7 @@
 // The stores come first, so keepers that see one history agree on its timeline, whichever of them
 // saw it first, and an old copy of a state directory hides nothing. Keepers that cannot see each
 // other may give one history two names, and settle on the later one. They may also give two
-// histories one name, so a restore compares their data (restore/seams.h). A cluster that goes on
+// histories one name, which their digests tell apart. A cluster that goes on
 // while a wiped member or a copy of it begins a later timeline keeps its own, and outlives that
 // one. But if `recover` has ended its timeline, it begins a suspect one, which stays the current
 // one until a person accepts it or ends it too.
@@ -13,6 +13,7 @@
 #include <optional>
 #include <set>
 #include <string>
+#include <vector>
 
 #include "absl/functional/function_ref.h"
 #include "absl/status/statusor.h"
@@ -28,6 +29,10 @@ capture::HistoryMark MarkOf(const catalog::Inventory& inventory, const catalog::
 capture::HistoryMark KnownMark(const catalog::Inventory& stored,
                                const std::optional<StateFile>& remembered,
                                const catalog::Timeline& timeline);
+
+// Each writer's newest snapshot and newest segment of a timeline that have a digest, by revision.
+std::vector<catalog::Object> NewestStates(const catalog::Inventory& stored,
+                                          const catalog::Timeline& timeline);
 
 // The real cluster's timeline: the remembered one, or else the current one; but an earlier one
 // while nobody has accepted that. None: there is no timeline.
@@ -50,6 +55,8 @@ struct HistoryEvidence {
   std::string diverged;
   catalog::Time at{0};                // when `now` was read
   std::set<catalog::Timeline> ended;  // by `recover`
+  // Timelines whose data the cluster does not have, although this keeper has watched it go on.
+  std::set<catalog::Timeline> foreign = {};
 };
 
 struct TimelineChoice {

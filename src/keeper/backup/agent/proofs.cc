@@ -3,13 +3,12 @@
 #include <fmt/format.h>
 
 #include <algorithm>
+#include <utility>
 
 #include "catalog/suspicion.h"
 
 namespace agent {
 namespace {
-
-constexpr std::string_view kArchive = "archive";
 
 bool IsAnotherMember(uint64_t own, uint64_t other) { return other != 0 && other != own; }
 
@@ -19,82 +18,30 @@ std::string MembersDisagree(uint64_t own, uint64_t other) {
       " (members {:x} and {:x} disagree: compare `etcdctl endpoint hashkv --cluster`)", own, other);
 }
 
-// All that a keeper without a state directory can compare, and only if there was no compaction in
-// between. Returns whether they differ.
-bool CompareEarlierHash(const capture::Full& full, const catalog::Object& previous,
-                        catalog::Object* object) {
-  if (!full.earlier_hash.has_value() || catalog::IsDistrusted(previous)) return false;
-  for (const catalog::Proof& proof : previous.proofs) {
-    if (proof.method != catalog::Proof::Method::kHashOfFile || proof.hash == *full.earlier_hash) {
-      continue;
-    }
-    object->suspect = fmt::format("HashKV at revision {} is {:08x}, and {:08x} in {}{}", proof.to,
-                                  *full.earlier_hash, proof.hash, previous.name,
-                                  MembersDisagree(full.member.member_id, previous.member_id));
-    return true;
+// Empty if they agree in all revisions of [first, last].
+std::string Difference(const capture::Full& full, const Delivery& other, int64_t first,
+                       int64_t last) {
+  for (int64_t revision = first; revision <= last; ++revision) {
+    if (full.examination.states.At(revision) == other.states.At(revision)) continue;
+    return fmt::format("{}revision {} is not what {} has{}",
+                       revision == first ? "the state at " : "", revision,
+                       other.name == kArchiveName ? "the archive" : other.name,
+                       MembersDisagree(full.member.member_id, other.member_id));
   }
-  return false;
-}
-
-bool IsIndependent(const capture::Full& full, const Witness& witness) {
-  return full.origin.voters <= 1 || IsAnotherMember(full.member.member_id, witness.member_id);
-}
-
-// A later snapshot lacks the rows that were overwritten since; the archive has every put.
-bool HasChecksumOf(const capture::Full& full, const Witness& witness, int64_t revision) {
-  const capture::RowChecksums& theirs = witness.rows->checksums();
-  return theirs.Covers(revision) &&
-         (witness.name == kArchive || theirs.through <= full.examination.bounds.revision);
-}
-
-// The first revision at which the two differ: in a live row, or anywhere above the compaction.
-std::optional<int64_t> FirstDifference(const capture::Full& full, const Witness& witness) {
-  const capture::RowDigests& own = full.examination.rows;
-  for (const capture::RowChecksums::Row& row : own.checksums().rows) {
-    if (HasChecksumOf(full, witness, row.revision) &&
-        !std::ranges::binary_search(witness.rows->checksums().rows, row)) {
-      return row.revision;
-    }
-  }
-  return own.CompareWith(*witness.rows, full.examination.bounds.compact_revision).first_difference;
-}
-
-// Witnesses that agree prove a range of revisions, but only if every live row up to its end was
-// compared: a wrong value may be years older than the range.
-void AddRowProofs(const capture::Full& full, const SnapshotEvidence& evidence,
-                  catalog::Object* object) {
-  const capture::RowDigests& own = full.examination.rows;
-  std::vector<catalog::Proof> proofs;
-  for (const Witness& witness : evidence.witnesses) {
-    const auto compared = own.CompareWith(*witness.rows, full.examination.bounds.compact_revision);
-    if (compared.to <= compared.from || !IsIndependent(full, witness)) continue;
-    proofs.push_back({.method = catalog::Proof::Method::kRows,
-                      .from = compared.from,
-                      .to = compared.to,
-                      .rows = static_cast<uint64_t>(compared.to - compared.from),
-                      .against = witness.name,
-                      .at = evidence.now});
-  }
-
-  const auto was_compared = [&](const capture::RowChecksums::Row& row) {
-    const auto has_row = [&](const Witness& witness) {
-      return IsIndependent(full, witness) && HasChecksumOf(full, witness, row.revision);
-    };
-    const auto has_revision = [&](const catalog::Proof& proof) {
-      return proof.from < row.revision && row.revision <= proof.to;
-    };
-    return std::ranges::any_of(evidence.witnesses, has_row) ||
-           std::ranges::any_of(proofs, has_revision);
-  };
-  const auto unchecked = std::ranges::find_if_not(own.checksums().rows, was_compared);
-  for (const catalog::Proof& proof : proofs) {
-    if (unchecked == own.checksums().rows.end() || unchecked->revision > proof.to) {
-      object->proofs.push_back(proof);
-    }
-  }
+  return "";
 }
 
 }  // namespace
+
+Delivery DeliveryOf(const catalog::Object& object) {
+  Delivery delivery{
+      .name = object.kind == catalog::Kind::kFull ? object.name : std::string(kArchiveName),
+      .member_id = object.member_id};
+  if (object.state != 0 && !catalog::IsDistrusted(object)) {
+    delivery.states.Append(object.last_revision, object.state);
+  }
+  return delivery;
+}
 
 bool JudgeSnapshot(const capture::Full& full, const SnapshotEvidence& evidence,
                    catalog::Object* object) {
@@ -112,16 +59,23 @@ bool JudgeSnapshot(const capture::Full& full, const SnapshotEvidence& evidence,
   }
   const uint64_t member = full.member.member_id;
   bool disputed = false;
-  if (evidence.previous.has_value() && CompareEarlierHash(full, *evidence.previous, object)) {
-    disputed = IsAnotherMember(member, evidence.previous->member_id);
-  }
-  for (const Witness& witness : evidence.witnesses) {
-    const std::optional<int64_t> revision = FirstDifference(full, witness);
-    if (!revision.has_value()) continue;
-    object->suspect = fmt::format("revision {} is not what {} has{}", *revision,
-                                  witness.name == kArchive ? "the archive" : witness.name,
-                                  MembersDisagree(member, witness.member_id));
-    disputed = disputed || IsAnotherMember(member, witness.member_id);
+  std::vector<catalog::Proof> proofs;
+  for (const Delivery& other : evidence.deliveries) {
+    const int64_t first = std::max(full.examination.states.first, other.states.first);
+    const int64_t last = std::min(full.examination.states.last(), other.states.last());
+    if (first > last) continue;
+    if (std::string why = Difference(full, other, first, last); !why.empty()) {
+      object->suspect = std::move(why);
+      disputed = disputed || IsAnotherMember(member, other.member_id);
+    } else if ((full.origin.voters <= 1 || IsAnotherMember(member, other.member_id)) &&
+               std::ranges::count(proofs, other.name, &catalog::Proof::against) == 0) {
+      proofs.push_back({.method = catalog::Proof::Method::kRows,
+                        .from = first,
+                        .to = last,
+                        .rows = static_cast<uint64_t>(std::max<int64_t>(1, last - first)),
+                        .against = other.name,
+                        .at = evidence.now});
+    }
   }
   if (full.member.corrupt) {
     object->suspect = catalog::kCorruptAlarm;
@@ -132,7 +86,7 @@ bool JudgeSnapshot(const capture::Full& full, const SnapshotEvidence& evidence,
     object->suspect = split->why;
     return false;
   }
-  AddRowProofs(full, evidence, object);
+  object->proofs.insert(object->proofs.end(), proofs.begin(), proofs.end());
 
   if (evidence.history_break.has_value()) {
     object->suspect = catalog::JudgeBreak(*evidence.history_break, full.member.cluster_id,

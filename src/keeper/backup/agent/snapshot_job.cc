@@ -89,14 +89,14 @@ bool SnapshotJob::IsDue(ActiveTimeline& timeline) {
 void SnapshotJob::PollCluster() {
   // A cluster that does not respond is reported by the archive and by the verdict.
   if (!tracker_.Check().ok() || !context_.cluster.policy.archive()) return;
-  const absl::StatusOr<std::string> version = tracker_.cluster().AuthVersion(kAuthTimeout);
-  if (version.ok()) {
+  const absl::StatusOr<uint64_t> rights = tracker_.cluster().Rights(kAuthTimeout);
+  if (rights.ok()) {
     auth_failure_logged_ = false;
-    tracker_.current()->OnAuthVersion(*version);
-  } else if (!capture::IsUnreachable(version.status()) &&
+    tracker_.current()->OnRights(*rights);
+  } else if (!capture::IsUnreachable(rights.status()) &&
              !std::exchange(auth_failure_logged_, true)) {
     LOG_WARN("changes of users and roles are backed up by scheduled snapshots only",
-             {"cluster", context_.cluster.name}, {"error", version.status()});
+             {"cluster", context_.cluster.name}, {"error", rights.status()});
   }
 }
 
@@ -158,10 +158,6 @@ absl::StatusOr<BackupResult> SnapshotJob::TakeLocked(const Request& request) {
 absl::StatusOr<std::optional<BackupResult>> SnapshotJob::TakeOn(
     ActiveTimeline& timeline, const std::optional<catalog::Object>& previous,
     const Request& request) {
-  // Read first: a change in between costs a second snapshot, and is not missed.
-  const std::string auth_version = context_.cluster.policy.archive()
-                                       ? tracker_.cluster().AuthVersion(kMemberTimeout).value_or("")
-                                       : "";
   const capture::HistoryMark before = timeline.state().mark;
   ASSIGN_OR_RETURN(const Download download, DownloadFromAnyMember(previous, request));
   const capture::Full& full = download.full;
@@ -188,7 +184,7 @@ absl::StatusOr<std::optional<BackupResult>> SnapshotJob::TakeOn(
   if (object.suspect.empty()) object.suspect = timeline.UnstoredSuspicion();
 
   RETURN_IF_ERROR(Submit(timeline, full, object));
-  timeline.OnSnapshot(object, auth_version);
+  timeline.OnSnapshot(object);
   tracker_.Save();
   return BackupResult{.object = std::move(object),
                       .member = full.member,
@@ -227,11 +223,8 @@ absl::StatusOr<SnapshotJob::Download> SnapshotJob::DownloadFromAnyMember(
             return throttle_.AtPiece(member.endpoint, is_awaited);
           }};
   if (previous.has_value()) {
-    // The rows of this keeper's own last snapshot are the witness, so another member must follow.
+    // Snapshots of different members check each other.
     options.previous_member = tracker_.current()->state().last_full.value_or(*previous).member_id;
-    snapshot::Bounds& earlier = options.earlier.emplace();
-    earlier.revision = previous->last_revision;
-    earlier.compact_revision = previous->compact_revision;
   }
 
   absl::Status first_failure;
@@ -277,6 +270,8 @@ catalog::Object SnapshotJob::Describe(const ActiveTimeline& timeline,
   object.storage_version = examination.storage_version;
   object.keeper_version = ENGRAM_VERSION;
   object.kubernetes_version = kubernetes_version_();
+  object.state = examination.states.At(object.last_revision);
+  object.rights = examination.rights;
   object.key_count = examination.key_count;
   object.prefix_counts = examination.prefix_counts;
   object.leased_counts = examination.leased_counts;
@@ -291,25 +286,13 @@ catalog::Object SnapshotJob::Describe(const ActiveTimeline& timeline,
 bool SnapshotJob::Prove(const ActiveTimeline& timeline, const capture::Full& full,
                         const std::optional<catalog::Object>& previous,
                         catalog::Object* object) const {
-  const StateFile state = timeline.state();
-  std::string source;
-  const auto rows = capture::RowDigests::Load(context_.env.files,
-                                              context_.PathOf(repository::kRowsName), &source);
-  const std::optional<ledger::Place> place = ledger::Place::OfName(source);
-
-  return timeline.WithArchiveWitness([&](const Witness& archive) {
-    SnapshotEvidence evidence{.previous = previous,
-                              .witnesses = {archive},
-                              .history_break = state.history_break,
-                              .suspect_share = context_.cluster.suspect_share,
-                              .now = context_.env.clock.Wall()};
-    const bool distrusted = state.last_full.has_value() && catalog::IsDistrusted(*state.last_full);
-    if (rows.ok() && !distrusted && place.has_value() && place->timeline == timeline.id()) {
-      const bool known = state.last_full.has_value() && state.last_full->name == source;
-      evidence.witnesses.push_back({source, known ? state.last_full->member_id : 0, &*rows});
-    }
-    return JudgeSnapshot(full, evidence, object);
-  });
+  return JudgeSnapshot(full,
+                       {.previous = previous,
+                        .deliveries = timeline.Deliveries(previous),
+                        .history_break = timeline.state().history_break,
+                        .suspect_share = context_.cluster.suspect_share,
+                        .now = context_.env.clock.Wall()},
+                       object);
 }
 
 absl::Status SnapshotJob::ProveByRpc(const capture::Full& full, catalog::Object* object) const {
@@ -368,12 +351,6 @@ absl::Status SnapshotJob::Submit(const ActiveTimeline& timeline, const capture::
   if (!object.suspect.empty()) {
     LOG_ERROR("the snapshot is suspect", {"cluster", context_.cluster.name},
               {"snapshot", object.name}, {"why", object.suspect});
-  }
-  const absl::Status saved =
-      full.examination.rows.Save(files, context_.PathOf(repository::kRowsName), object.name);
-  if (!saved.ok()) {
-    LOG_WARN("cannot save the snapshot's row digests; the next one may stay unproven",
-             {"cluster", context_.cluster.name}, {"error", saved});
   }
   const base::MutexLock lock(mutex_);
   encryptions_ = full.examination.encryptions;

@@ -1,5 +1,7 @@
 #include "agent/state_file.h"
 
+#include <fmt/format.h>
+
 #include <algorithm>
 #include <nlohmann/json.hpp>
 
@@ -12,22 +14,6 @@ namespace agent {
 namespace {
 
 using nlohmann::json;
-
-std::string DigestHex(const capture::RowDigest& digest) {
-  return base::ToHex({reinterpret_cast<const char*>(digest.data()), digest.size()});
-}
-
-std::optional<capture::RowDigest> ParseDigestHex(const std::string& hex) {
-  capture::RowDigest digest;
-  if (hex.size() != 2 * digest.size()) return std::nullopt;
-  for (size_t i = 0; i < hex.size(); ++i) {
-    const size_t value = std::string_view("0123456789abcdef").find(hex[i]);
-    if (value == std::string_view::npos) return std::nullopt;
-    uint8_t& byte = digest[i / 2];
-    byte = static_cast<uint8_t>(i % 2 == 0 ? value << 4 : byte | value);
-  }
-  return digest;
-}
 
 // None where the member is missing, as in files of earlier releases.
 std::optional<catalog::Break> ParseBreak(const json& value) {
@@ -182,11 +168,14 @@ absl::StatusOr<StateFile> LoadState(base::Files& files, const std::string& path)
                 .raft_index = parsed["raft_index"]};
   ParseMembers(parsed, &state.mark);
   state.archive.revision = parsed["archived_revision"];
-  state.archive.digest = ParseDigestHex(parsed["archived_digest"]);
-  for (const json& crc : parsed.value("archived_rows", json::array())) {
-    if (!crc.is_number_unsigned()) return damaged();
-    state.archive.row_crcs.push_back(crc.get<uint32_t>());
-  }
+  // Format 2 has another digest here, and its archive has no states.
+  const std::string digest = parsed["archived_digest"];
+  const bool known = base::ParseHex16(digest, &state.archive.state);
+  if (!known) state.archive.state = 0;
+  state.archive.unproven =
+      parsed.value("archived_unproven", json(!known && !digest.empty())) == true;
+  if (has("archived_member", &json::is_number_unsigned))
+    state.archive.member_id = parsed["archived_member"];
   state.archive.at = catalog::Time(parsed["archived_at"].get<int64_t>());
   state.watched_at = catalog::Time(parsed["watched_at"].get<int64_t>());
   state.archive.previous_sha256 = parsed["previous_sha256"];
@@ -207,7 +196,6 @@ absl::StatusOr<StateFile> LoadState(base::Files& files, const std::string& path)
   if (const json clock = parsed.value("clock", json::object()); clock.is_object()) {
     state.clock = ClockOfJson(clock);
   }
-  if (has("auth_version", &json::is_string)) state.auth_version = parsed["auth_version"];
   state.history_break = ParseBreak(parsed.value("break", json()));
   state.alarm = ParseAlarm(parsed.value("alarm", json()));
   state.left = ParseLeft(parsed.value("left", json()));
@@ -234,15 +222,14 @@ absl::Status SaveState(base::Files& files, const std::string& path, const StateF
       {"members", MembersJson(state.mark.members)},
       {"former_members", state.mark.former_members},
       {"archived_revision", state.archive.revision},
-      {"archived_digest",
-       state.archive.digest.has_value() ? DigestHex(*state.archive.digest) : std::string()},
-      {"archived_rows", state.archive.row_crcs},
+      {"archived_digest", fmt::format("{:016x}", state.archive.state)},
+      {"archived_member", state.archive.member_id},
+      {"archived_unproven", state.archive.unproven},
       {"archived_at", state.archive.at.count()},
       {"watched_at", state.watched_at.count()},
       {"previous_sha256", state.archive.previous_sha256},
       {"last_full", full},
       {"last_full_name", state.last_full.has_value() ? state.last_full->name : std::string()},
-      {"auth_version", state.auth_version},
       {"break", BreakJson(state.history_break)},
       {"alarm", AlarmJson(state.alarm)},
       {"left", LeftJson(state.left)},

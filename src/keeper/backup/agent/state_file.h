@@ -44,7 +44,6 @@ struct StateFile {
   catalog::Time watched_at{0};
   // The last full, whole facts; nothing before the first one.
   std::optional<catalog::Object> last_full;
-  std::string auth_version;  // capture::Cluster::AuthVersion before `last_full`; empty: unknown
   std::optional<catalog::Break> history_break;  // until the timeline's first snapshot is taken
   std::optional<OpenAlarm> alarm;
   std::optional<LeftTimeline> left;  // while there is a `history_break` or an `alarm`

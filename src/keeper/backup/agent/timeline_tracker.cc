@@ -7,11 +7,11 @@
 #include "agent/ended_timelines.h"
 #include "base/log.h"
 #include "base/status.h"
+#include "capture/quorum.h"
 #include "catalog/breaks.h"
 #include "catalog/bundles.h"
 #include "catalog/windows.h"
 #include "ledger/load.h"
-#include "repository/guard_names.h"
 #include "repository/notes.h"
 
 namespace agent {
@@ -155,6 +155,10 @@ absl::Status TimelineTracker::Choose(const std::optional<StateFile>& remembered,
   if (!diverged.empty() && seen.has_value() && !capture::HaveSameMembers(*seen, now)) {
     return absl::AbortedError("other members responded while the timeline was chosen");
   }
+  const bool continues =
+      current() != nullptr && diverged.empty() && !ended.contains(current()->id());
+  if (continues && now.quorum && context_.cluster.policy.archive())
+    FindForeignTimelines(*stored, now);
   ASSIGN_OR_RETURN(
       const TimelineChoice choice,
       ChooseTimeline(*stored,
@@ -162,13 +166,12 @@ absl::Status TimelineTracker::Choose(const std::optional<StateFile>& remembered,
                       .now = now,
                       .diverged = diverged,
                       .at = context_.env.clock.Wall(),
-                      .ended = ended},
+                      .ended = ended,
+                      .foreign = continues ? foreign_ : std::set<catalog::Timeline>()},
                      [this](const catalog::Timeline& one) { return writers_.HasSpool(one); }));
 
   // A running keeper whose own history continues may join a timeline, but starts none: two keepers
   // of different clusters under one name would take turns at that for ever.
-  const bool continues =
-      current() != nullptr && diverged.empty() && !ended.contains(current()->id());
   if (continues && choice.follows.has_value()) return absl::OkStatus();
   if (choice.follows.has_value()) {
     LOG_WARN("the cluster's history has diverged from the backups: a new timeline begins",
@@ -184,14 +187,32 @@ absl::Status TimelineTracker::Choose(const std::optional<StateFile>& remembered,
   return absl::OkStatus();
 }
 
+// A copy of the cluster, such as an old image of its VM, begins a timeline with the same ids. By
+// revisions and raft indexes, the real cluster seems to have grown from it.
+void TimelineTracker::FindForeignTimelines(const catalog::Inventory& stored,
+                                           const capture::HistoryMark& now) {
+  const std::vector<catalog::Timeline> all = catalog::TimelinesOf(stored);
+  for (auto later = std::ranges::find(all, current()->id()); later != all.end(); ++later) {
+    if (*later == current()->id() || later->cluster_id != now.cluster_id ||
+        foreign_.contains(*later))
+      continue;
+    const std::vector<catalog::Object> states = NewestStates(stored, *later);
+    if (states.empty()) continue;
+    const catalog::Object& newest = states.back();
+    const auto source = capture::ChooseArchiveSource(cluster_->SurveyQuorum(kMemberTimeout));
+    const auto client =
+        source.ok() ? cluster_->ClientOf(source->endpoint, kMemberTimeout) : source.status();
+    const auto found =
+        client.ok() ? capture::ReadState(**client, newest.last_revision) : client.status();
+    // Out of range, it is either ahead of the cluster, or nobody has kept it up since a compaction.
+    if (found.ok() ? *found != newest.state : absl::IsOutOfRange(found.status()))
+      foreign_.insert(*later);
+  }
+}
+
 absl::Status TimelineTracker::Enter(const TimelineChoice& choice) {
   const StateFile& state = choice.state;
-  // Rows of another history prove nothing of this one.
-  const std::string rows = context_.PathOf(repository::kRowsName);
-  if (!choice.why.empty() && base::Exists(context_.env.files, rows)) {
-    RETURN_IF_ERROR(context_.env.files.Remove(rows));
-  }
-
+  foreign_.clear();
   ASSIGN_OR_RETURN(std::shared_ptr<TimelineWriter> writer, writers_.Of(state.timeline));
   if (state.last_full.has_value()) writer->depot->SetNewestSnapshot(state.last_full->name);
   if (writer->log->last_seq() == 0) {
@@ -235,6 +256,7 @@ void TimelineTracker::Observe(const catalog::Inventory& stored) {
   if (const catalog::Object* newest = catalog::NewestSnapshot(stored, timeline->id())) {
     timeline->OnStoredSnapshot(*newest);
   }
+  timeline->OnStoredStates(NewestStates(stored, timeline->id()));
   for (const catalog::Object& object : stored.objects) {
     if (catalog::IsDistrusted(object)) timeline->OnDistrusted(object);
   }

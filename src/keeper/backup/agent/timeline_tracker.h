@@ -66,6 +66,9 @@ class TimelineTracker {
   absl::Status Choose(const std::optional<StateFile>& remembered, const std::string& diverged,
                       const std::optional<capture::HistoryMark>& seen = std::nullopt)
       ABSL_EXCLUSIVE_LOCKS_REQUIRED(history_mutex_);
+  // Adds to foreign_ the later timelines whose data the cluster of the current one does not have.
+  void FindForeignTimelines(const catalog::Inventory& stored, const capture::HistoryMark& now)
+      ABSL_EXCLUSIVE_LOCKS_REQUIRED(history_mutex_);
   absl::Status Enter(const TimelineChoice& choice) ABSL_EXCLUSIVE_LOCKS_REQUIRED(history_mutex_);
   // Also reads `ended`, unless that is null.
   absl::StatusOr<catalog::Inventory> LoadStored(base::Duration timeout,
@@ -87,6 +90,7 @@ class TimelineTracker {
   // What the stores expect, where that is not the current timeline.
   std::optional<capture::HistoryMark> expected_ ABSL_GUARDED_BY(mutex_);
   std::vector<std::string> passed_over_ ABSL_GUARDED_BY(history_mutex_);  // as it was logged
+  std::set<catalog::Timeline> foreign_ ABSL_GUARDED_BY(history_mutex_);   // as in HistoryEvidence
   RetentionRun retention_ ABSL_GUARDED_BY(mutex_);
   maintenance::ClockState clock_ ABSL_GUARDED_BY(mutex_);
 };

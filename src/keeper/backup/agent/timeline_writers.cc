@@ -29,13 +29,15 @@ absl::StatusOr<uint64_t> HighestBundleNumberIn(base::Files& files, const std::st
 
 }  // namespace
 
-absl::Status TimelineWriters::Open() {
+absl::Status TimelineWriters::Open(bool needs_a_store) {
   std::vector<repository::OpenedStore> stores = context_.backups.Connect();
-  ASSIGN_OR_RETURN(const auto readable, repository::Readable(stores));
+  const auto readable = repository::Readable(stores);
+  if (needs_a_store) RETURN_IF_ERROR(readable.status());
   std::string id = writer_id();
   if (id.empty()) {
     ASSIGN_OR_RETURN(
-        id, repository::ProvenWriterId(context_.env, context_.config, context_.cluster, readable));
+        id, repository::ProvenWriterId(context_.env, context_.config, context_.cluster,
+                                       readable.value_or(std::vector<ledger::ReadableStore>())));
   }
   {
     const base::MutexLock lock(mutex_);
@@ -147,17 +149,23 @@ absl::Status TimelineWriters::WaitStored(const std::string& name, base::Duration
   ASSIGN_OR_RETURN(const auto writer, Of(place->timeline));
   size_t opened = 0;
   absl::Status unopened;
+  std::vector<repository::OpenedStore> stores;
   {
     const base::MutexLock lock(mutex_);
-    for (const repository::OpenedStore& store : stores_) {
-      if (store.store != nullptr) {
-        ++opened;
-        continue;
-      }
-      unopened.Update(base::MakeStatus(absl::StatusCode::kUnavailable, "store {}: {}", store.name,
-                                       base::Message(store.status)));
-    }
+    stores = stores_;
   }
+  // One that was away at the start may be back.
+  if (std::ranges::any_of(stores, [](const auto& one) { return one.store == nullptr; }))
+    stores = context_.backups.Connect();
+  for (const repository::OpenedStore& store : stores) {
+    if (store.store != nullptr) {
+      ++opened;
+      continue;
+    }
+    unopened.Update(base::MakeStatus(absl::StatusCode::kUnavailable, "store {}: {}", store.name,
+                                     base::Message(store.status)));
+  }
+  if (opened == 0) return unopened;
 
   RETURN_IF_ERROR(writer->depot->WaitStored(name, opened, timeout));
   writer->depot->SignHeads();

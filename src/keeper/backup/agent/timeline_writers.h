@@ -34,7 +34,8 @@ class TimelineWriters {
 
   // Opens the stores, settles the writer's id and resumes the uploads that an earlier process left
   // in the spool, of whichever timeline. May be repeated; the rest requires that it succeeded.
-  absl::Status Open();
+  // Unless it `needs_a_store`, all may be away: the spool then waits for them.
+  absl::Status Open(bool needs_a_store);
   std::string writer_id() const;
 
   // The same writer for as long as anybody holds it or its spool has objects.

@@ -10,7 +10,6 @@
 #include "catalog/breaks.h"
 #include "ledger/manifest.h"
 #include "ledger/names.h"
-#include "repository/guard_names.h"
 
 namespace agent {
 namespace {
@@ -198,9 +197,6 @@ bool WorkSharing::SnapshotIsCovered(ActiveTimeline& timeline) {
   snapshot_covered_ = std::ranges::any_of(PeersOn(timeline.id()), [&](const Peer& peer) {
     const std::optional<catalog::Object> snapshot = FreshSnapshotOf(peer);
     if (!snapshot.has_value()) return false;
-    // The rows of the own last snapshot would become a witness of unknown origin.
-    const absl::Status removed = context_.env.files.Remove(context_.PathOf(repository::kRowsName));
-    if (!removed.ok() && !absl::IsNotFound(removed)) return false;
     timeline.AdoptSnapshot(*snapshot);
     return true;
   });

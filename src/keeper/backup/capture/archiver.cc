@@ -42,8 +42,8 @@ constexpr base::Duration kStepMin = std::chrono::seconds(1);
 constexpr size_t kKnownLeasesMax = 1'000'000;
 // Measurements of the lag that wait for their revision; an hour's.
 constexpr size_t kOwedMax = 3600;
-// In an ArchivePosition, which the state file holds.
-constexpr size_t kRowCrcsMax = 1000;
+constexpr int kReadFailuresMax = 3;
+constexpr size_t kSaltBytes = 16;
 
 }  // namespace
 
@@ -70,7 +70,11 @@ struct Archiver::State {
 // One watch stream, from its opening to its end.
 class Archiver::Session {
  public:
-  explicit Session(State& state) : s_(state), options_(state.options), assembler_(0) {}
+  explicit Session(State& state)
+      : s_(state),
+        options_(state.options),
+        assembler_(state.options.position.revision + 1),
+        keys_(state.options.position.revision) {}
 
   std::optional<ArchiveEnd> Step() {
     const bool stopping = s_.Stopping();
@@ -82,12 +86,17 @@ class Archiver::Session {
         end_ = stream_ == nullptr ? Open() : Read();
       }
       // What is whole is kept, however the stream ended; of another history nothing is.
-      if (end_.has_value() && end_->why != ArchiveEnd::Why::kAnotherHistory) CloseSegment();
+      if (end_.has_value() && end_->why != ArchiveEnd::Why::kAnotherHistory &&
+          end_->why != ArchiveEnd::Why::kOtherState)
+        CloseSegment();
     }
     return stalled_.ok() || stopping ? end_ : std::nullopt;
   }
 
   const absl::Status& stalled() const { return stalled_; }
+  absl::Status unproven() const {
+    return read_failures_ >= kReadFailuresMax ? read_failure_ : absl::OkStatus();
+  }
 
  private:
   static ArchiveEnd Failed(std::string text) {
@@ -101,21 +110,10 @@ class Archiver::Session {
     return {.why = ArchiveEnd::Why::kGap, .text = std::move(text)};
   }
 
-  // Whether the newest archived revision is the one that the member compacted at, or older. Before
-  // 3.5.18 etcd drops the deletions of that very revision, so rows of it may be missing.
-  bool PositionIsCompacted() {
-    etcdserverpb::RangeRequest request;
-    request.set_key(std::string(1, '\0'));
-    request.set_count_only(true);
-    request.set_revision(options_.position.revision - 1);
-    const auto answer =
-        client_->Call(client::kRange, request, {.timeout = kCallTimeout, .fail_fast = true});
-    return base::Message(answer.status()).ends_with("required revision has been compacted");
-  }
-
   std::optional<ArchiveEnd> Open() {
     const base::Duration began = s_.clock.Monotonic();
-    const auto source = ChooseArchiveSource(s_.cluster.SurveyQuorum(kCallTimeout));
+    const auto source =
+        ChooseArchiveSource(s_.cluster.SurveyQuorum(kCallTimeout), options_.avoided_member);
     if (!source.ok()) return Failed(std::string(base::Message(source.status())));
     source_ = *source;
     auto client = s_.cluster.ClientOf(source_.endpoint, kCallTimeout);
@@ -124,16 +122,13 @@ class Archiver::Session {
     auto opened =
         client_->OpenStream(client::kWatchMethod, {.require_leader = true, .fail_fast = true});
     if (!opened.ok()) return Failed(client::ErrorText(opened.status()));
-    // The newest archived revision is asked for again: to see that it is still the same, and so
-    // that a compaction at the next one cancels the watch rather than thinning that revision.
-    const int64_t from = options_.position.revision;
-    const bool compare = options_.position.digest.has_value() && !PositionIsCompacted();
-    assembler_ = Assembler(compare ? from : from + 1);
+    // The newest archived revision is asked for again, so that a compaction at the next one cancels
+    // the watch: before 3.5.18, etcd would leave out that revision's deletions.
     etcdserverpb::WatchRequest request;
     etcdserverpb::WatchCreateRequest& create = *request.mutable_create_request();
     create.set_key(std::string(1, '\0'));
     create.set_range_end(std::string(1, '\0'));
-    create.set_start_revision(from);
+    create.set_start_revision(began_after_);
     create.set_fragment(true);
     const absl::Status written = (*opened)->Write(request);
     if (!written.ok()) return Failed(client::ErrorText(written));
@@ -145,31 +140,90 @@ class Archiver::Session {
     stream_heard_ = heard_.steady;
     owed_.push_back({.revision = source_.revision, .asked = began});
     progress_asked_ = heard_.steady - kProgressEvery;
-    const std::lock_guard lock(s_.mutex);
-    s_.stream = stream_.get();
+    run_ = s_.random.Next() | 1;
+    {
+      const std::lock_guard lock(s_.mutex);
+      s_.stream = stream_.get();
+    }
+    ReadKeys();
     return std::nullopt;
   }
 
-  std::optional<ArchiveEnd> Read() {
-    switch (stream_->Read(&response_, UntilNextTimer())) {
-      case client::Stream::ReadResult::kMessage:
-        if (std::optional<ArchiveEnd> end = Take(response_); end.has_value()) return end;
-        break;
-      case client::Stream::ReadResult::kEnd: {
-        if (s_.Stopping()) return ArchiveEnd{.why = ArchiveEnd::Why::kStopped};
-        const absl::Status status = stream_->Finish();
-        return Failed(status.ok() ? "the server ended the watch" : client::ErrorText(status));
-      }
-      case client::Stream::ReadResult::kTimeout:
-        break;
+  // One page. The watch is served between two of them, and the member gets a rest.
+  void ReadKeys() {
+    const base::Duration began = s_.clock.Monotonic();
+    read_failure_ = keys_.ReadPage(*client_);
+    read_failures_ = read_failure_.ok() ? 0 : read_failures_ + 1;
+    const base::Duration now = s_.clock.Monotonic();
+    const base::Duration rest = read_failure_.ok() ? (now - began) / 2 : kProgressEvery;
+    next_page_at_ = keys_.all_read() ? now : now + rest;
+  }
+
+  // Gives the revisions so far their digests: in the open segment, or else by a witness.
+  void FinishReading() {
+    const States states = keys_.Finish();
+    newest_state_ = states.digests.back();
+    Compare(states);
+    ArchivePosition& stored = options_.position;
+    if (writer_.has_value()) {
+      std::vector<events::StateDigest> open;
+      for (int64_t r = stored.revision + 1; r <= states.last(); ++r) open.push_back(states.At(r));
+      writer_->SetStates(open);
+      state_before_ = states.At(stored.revision);
     }
-    return s_.Stopping() ? std::nullopt : OnTimers();
+    bool proven = states.first == began_after_;
+    if (stored.revision > began_after_ && stored.revision >= states.first) {
+      const auto end = states.digests.begin() + (stored.revision - states.first + 1);
+      proven &= s_.sink
+                    .Witness({.timeline = options_.timeline,
+                              .run = run_,
+                              .first_revision = states.first,
+                              .states = {states.digests.begin(), end}})
+                    .ok();
+    }
+    if (other_state_.has_value()) return;
+    stored.state = states.At(stored.revision);
+    stored.member_id = source_.member_id;
+    stored.unproven = !proven;
+    s_.sink.KeysRead(states, stored);
+  }
+
+  void Compare(const States& states) {
+    for (const KnownState& known : options_.expected) Compare(known, states.At(known.revision));
+  }
+  void Compare(const KnownState& known, events::StateDigest found) {
+    if (found == 0 || found == known.digest || other_state_.has_value()) return;
+    other_state_ = ArchiveEnd{
+        .why = ArchiveEnd::Why::kOtherState,
+        .text = fmt::format("revision {} is not what it was when it was archived", known.revision),
+        .expected = known,
+        .found = {known.revision, found, source_.member_id}};
+  }
+
+  std::optional<ArchiveEnd> Read() {
+    const client::Stream::ReadResult result = stream_->Read(&response_, UntilNextTimer());
+    if (result == client::Stream::ReadResult::kEnd) {
+      if (s_.Stopping()) return ArchiveEnd{.why = ArchiveEnd::Why::kStopped};
+      const absl::Status status = stream_->Finish();
+      return Failed(status.ok() ? "the server ended the watch" : client::ErrorText(status));
+    }
+    // Only now: the watch has outlasted the last page, so that came over the same connection.
+    if (keys_.all_read() && !keys_.finished()) FinishReading();
+    if (other_state_.has_value()) return other_state_;
+    if (result == client::Stream::ReadResult::kMessage) {
+      if (std::optional<ArchiveEnd> end = Take(response_); end.has_value()) return end;
+    }
+    if (s_.Stopping()) return std::nullopt;
+    if (std::optional<ArchiveEnd> end = OnTimers(); end.has_value()) return end;
+    if (!keys_.all_read() && s_.clock.Monotonic() >= next_page_at_) ReadKeys();
+    return std::nullopt;
   }
 
   base::Duration UntilNextTimer() const {
     const base::Duration now = s_.clock.Monotonic();
     base::Duration next = progress_asked_ + kProgressEvery;
     if (writer_.has_value()) next = std::min(next, segment_opened_ + interval_);
+    if (!keys_.finished()) next = std::min(next, next_page_at_);
     return std::max(next - now, base::Duration(std::chrono::milliseconds(1)));
   }
 
@@ -178,6 +232,7 @@ class Archiver::Session {
     const bool measure = now - progress_asked_ >= kProgressEvery;
     const base::Duration early = measure ? kCloseBeforeMeasuring : base::Duration(0);
     if (now - segment_opened_ >= interval_ - early) CloseSegment();
+    if (now - rights_asked_ >= kProgressEvery && interval_ > kProgressEvery) LookUpRights();
     if (!measure) return std::nullopt;
     std::optional<ArchiveEnd> end = MeasureLag();
     progress_asked_ = s_.clock.Monotonic();
@@ -192,7 +247,11 @@ class Archiver::Session {
       if (newest.ok()) return newest;
       CloseSegment();
     }
-    return QuorumRevision(*client_, s_.cluster.endpoints().size() > 1 ? kLagMax : kLagMaxAlone);
+    return QuorumRevision(*client_, LagMax());
+  }
+
+  base::Duration LagMax() const {
+    return s_.cluster.endpoints().size() > 1 ? kLagMax : kLagMaxAlone;
   }
 
   // Compares what has come with the quorum's revision. The watch's own progress notifications would
@@ -202,8 +261,15 @@ class Archiver::Session {
     FollowClock(asked);
     const auto newest = AskQuorumRevision();
     if (!newest.ok()) {
+      // An election is waited for, because the next run would have to read all keys.
+      CloseSegment();
+      const base::Duration since = failing_since_.value_or(asked.steady);
+      failing_since_ = since;
+      if (absl::IsUnavailable(newest.status()) && asked.steady - since < LagMax())
+        return std::nullopt;
       return Failed(fmt::format("{}: {}", source_.endpoint, client::ErrorText(newest.status())));
     }
+    failing_since_.reset();
     member_lag_ = s_.clock.Monotonic() - asked.steady;
     const int64_t delivered = assembler_.next_revision() - 1;
     if (*newest < std::max(delivered, options_.position.revision)) {
@@ -257,22 +323,17 @@ class Archiver::Session {
       return Failed(fmt::format("the watch was cancelled: {}", response.cancel_reason()));
     }
     if (response.events().empty()) return std::nullopt;
-    const ArchivePosition& archived = options_.position;
-    if (!archived.row_crcs.empty() && !HasOnlyRows(response, archived.revision, archived.row_crcs))
-      return AnotherHistory(PositionDiffers());
     stream_heard_ = now.steady;
     // A clock that is steered back by little makes no time run backwards here.
     const base::Duration seen = last_seen_ = std::max({now.wall, not_yet_seen_, last_seen_});
     const absl::Status taken = assembler_.Take(
         response, not_yet_seen_, seen, [&](int64_t id) { MeetLease(id); },
-        [&](const WholeRevision& revision) { return TakeRevision(revision); });
+        [&](WholeRevision& revision) { return TakeRevision(revision); });
     DateNextRevision(now, seen);
-    if (absl::IsAborted(taken)) {
-      // A compaction may have come since the watch was opened.
-      if (PositionIsCompacted()) return Failed(std::string(base::Message(taken)));
-      return AnotherHistory(std::string(base::Message(taken)));
-    }
+    if (other_state_.has_value()) return other_state_;
     if (!taken.ok()) return Gap(std::string(base::Message(taken)));
+    // At once: the member may be gone when the segment closes, and so may a short lease.
+    if (leases_answer_) LookUpLeases();
     return std::nullopt;
   }
 
@@ -282,7 +343,7 @@ class Archiver::Session {
   void DateNextRevision(const base::Instant& now, base::Duration seen) {
     const int64_t next = assembler_.next_revision();
     const bool lags = !owed_.empty() && owed_.back().revision >= next;
-    if (!lags && now.steady - progress_asked_ <= kMeasurementLasts) {
+    if (!lags && !failing_since_.has_value() && now.steady - progress_asked_ <= kMeasurementLasts) {
       not_yet_seen_ = std::max(not_yet_seen_, seen - member_lag_);
       return;
     }
@@ -303,25 +364,17 @@ class Archiver::Session {
     CloseSegment();
   }
 
-  std::string PositionDiffers() const {
-    return fmt::format("revision {} is not what it was when it was archived",
-                       options_.position.revision);
-  }
-
-  // Aborted: another history.
-  absl::Status TakeRevision(const WholeRevision& revision) {
-    if (revision.view.revision == options_.position.revision) {
-      if (revision.digest == options_.position.digest) return absl::OkStatus();
-      return absl::AbortedError(PositionDiffers());
+  absl::Status TakeRevision(WholeRevision& revision) {
+    events::RevisionView& view = revision.view;
+    view.state = keys_.Apply(view);
+    for (const KnownState& known : options_.expected) {
+      if (known.revision == view.revision) Compare(known, view.state);
     }
-    if (!writer_.has_value()) OpenSegment(revision.view.revision);
-    writer_->Add(revision.view);
-    last_digest_ = revision.digest;
-    last_row_crcs_.clear();
-    if (revision.view.events.size() <= kRowCrcsMax) {
-      for (const auto* crcs : {&revision.put_crcs, &revision.deletion_crcs})
-        last_row_crcs_.insert(last_row_crcs_.end(), crcs->begin(), crcs->end());
-    }
+    if (other_state_.has_value()) return absl::AbortedError(other_state_->text);
+    if (!writer_.has_value()) OpenSegment(view.revision);
+    writer_->Add(view);
+    newest_state_ = view.state;
+    rights_are_stale_ = true;
     s_.sink.Seen(revision, source_.member_id);
     if (writer_->bytes() >= options_.segment_bytes_max) CloseSegment();
     return absl::OkStatus();
@@ -346,37 +399,63 @@ class Archiver::Session {
     if (base::ParseDigest(PreviousSha256(), &digest)) {
       previous = base::DigestBytes(digest);
     }
+    std::string salt(kSaltBytes, '\0');
+    for (size_t at = 0; at < salt.size(); at += sizeof(uint64_t))
+      base::StoreBe64(&salt[at], s_.random.Next());
+    state_before_ = newest_state_;
     writer_.emplace(events::SegmentHeader{.cluster = options_.cluster,
                                           .cluster_id = options_.timeline.cluster_id,
                                           .timeline_revision = options_.timeline.number,
                                           .writer = writer_id,
                                           .first_revision = first_revision,
-                                          .previous_sha256 = previous});
+                                          .previous_sha256 = previous,
+                                          .run = run_,
+                                          .salt = salt});
     segment_opened_ = s_.clock.Monotonic();
     interval_ = std::max(options_.segment_every, s_.sink.LongerInterval());
   }
 
-  std::vector<events::LeaseGrant> LookUpLeases() {
-    std::vector<events::LeaseGrant> grants;
-    bool answers = true;
-    for (const int64_t id : met_leases_) {
-      // Gone already, or nobody answers: a restore takes the policy's default.
-      grants.push_back({.id = id, .ttl_seconds = 0});
-      if (!answers) continue;
+  // Up to the first that the member does not answer for.
+  void LookUpLeases() {
+    for (; !met_leases_.empty(); met_leases_.pop_front()) {
       etcdserverpb::LeaseTimeToLiveRequest request;
-      request.set_id(id);
+      request.set_id(met_leases_.front());
       const auto answer = client_->Call(client::kLeaseTimeToLive, request,
                                         {.timeout = kCallTimeout, .fail_fast = true});
-      if (answer.ok()) grants.back().ttl_seconds = answer->grantedttl();
-      answers = !absl::IsDeadlineExceeded(answer.status());
+      leases_answer_ = !IsUnreachable(answer.status());
+      if (!leases_answer_) return;
+      // 0 if it is gone already: a restore takes the policy's default.
+      grants_.push_back(
+          {.id = request.id(), .ttl_seconds = answer.ok() ? answer->grantedttl() : 0});
     }
-    met_leases_.clear();
-    return grants;
+  }
+
+  std::vector<events::LeaseGrant> TakeGrants() {
+    LookUpLeases();
+    for (const int64_t id : std::exchange(met_leases_, {})) {
+      grants_.push_back({.id = id, .ttl_seconds = 0});
+      s_.known_leases.erase(id);
+    }
+    return std::exchange(grants_, {});
+  }
+
+  // Users and roles are not in the archive, so a restore must know if they had changed. No segment
+  // waits long for the answer.
+  void LookUpRights() {
+    if (!rights_are_stale_ || rights_refused_) return;
+    const absl::StatusOr<uint64_t> rights = AskRights(*client_, kPromptResponse);
+    rights_asked_ = s_.clock.Monotonic();
+    rights_refused_ = !rights.ok() && !IsUnreachable(rights.status());
+    if (!rights.ok()) return;
+    rights_are_stale_ = false;
+    rights_ = *rights;
+    s_.sink.Rights(rights_);
   }
 
   // Closes the open segment, if there is one, and tries to store it.
   void CloseSegment() {
     if (!writer_.has_value()) return;
+    LookUpRights();
     const events::SegmentWriter& open = *writer_;
     catalog::Object object;
     object.kind = catalog::Kind::kSegment;
@@ -388,15 +467,18 @@ class Archiver::Session {
     object.first_seen = {open.first_seen_from(), open.first_seen_to()};
     object.last_seen = {open.last_seen_from(), open.last_seen_to()};
     object.previous_sha256 = PreviousSha256();
+    object.member_id = source_.member_id;
+    object.run = run_;
+    object.state_before = state_before_;
+    object.state = newest_state_;
+    object.rights = rights_;
     object.keeper_version = options_.keeper_version;
     object.name = fmt::format("{}/{}/{}/archive/live/{:016x}-{:016x}-{}.seg", options_.cluster,
                               options_.timeline.Name(), options_.writer, object.first_revision,
                               object.last_revision, base::CompactUtc(object.last_seen.to));
     const base::Duration complete_at = std::min(object.last_seen.to, not_yet_seen_);
     closed_.push_back({.object = std::move(object),
-                       .plain = writer_->Finish(LookUpLeases()),
-                       .last_digest = last_digest_,
-                       .last_row_crcs = last_row_crcs_,
+                       .plain = writer_->Finish(TakeGrants()),
                        .complete_at = complete_at});
     writer_.reset();
     if (stalled_.ok()) StoreClosed();
@@ -410,8 +492,9 @@ class Archiver::Session {
       stalled_ = Store(&object, closed_.front().plain);
       if (!stalled_.ok()) return;
       options_.position = {.revision = object.last_revision,
-                           .digest = closed_.front().last_digest,
-                           .row_crcs = closed_.front().last_row_crcs,
+                           .state = object.state,
+                           .member_id = object.member_id,
+                           .unproven = object.state == 0,
                            .at = complete_at,
                            .previous_sha256 = object.plain_sha256};
       s_.sink.Watched(options_.position, complete_at);
@@ -436,25 +519,37 @@ class Archiver::Session {
   etcdserverpb::WatchResponse response_;
   std::optional<ArchiveEnd> end_;
   Assembler assembler_;
+  RunState keys_;
+  const int64_t began_after_ = options_.position.revision;
+  uint64_t run_ = 0;
+  base::Duration next_page_at_{0};
+  absl::Status read_failure_;
+  int read_failures_ = 0;
+  std::optional<ArchiveEnd> other_state_;
   struct Closed {
     catalog::Object object;
     std::string plain;
-    RowDigest last_digest{};
-    std::vector<uint32_t> last_row_crcs;
     base::Duration complete_at{0};  // no later revision was there then; 0: unknown
   };
   std::deque<Closed> closed_;  // not stored yet: one segment, and what one response added to it
   absl::Status stalled_;       // OK exactly while closed_ is empty between calls
   std::optional<events::SegmentWriter> writer_;
   base::Duration segment_opened_{0};
-  base::Duration interval_{0};  // of the open segment
-  RowDigest last_digest_{};
-  std::vector<uint32_t> last_row_crcs_;
-  std::vector<int64_t> met_leases_;
-  base::Duration not_yet_seen_{0};  // wall clock: what comes next was not there then
-  base::Duration last_seen_{0};     // wall clock: when the last events came
-  base::Instant heard_;             // when the clocks were last compared
-  base::Duration stream_heard_{0};  // when the stream last sent events, or owed none
+  base::Duration interval_{0};            // of the open segment
+  events::StateDigest state_before_ = 0;  // the open segment
+  events::StateDigest newest_state_ = 0;
+  std::deque<int64_t> met_leases_;          // to be looked up
+  std::vector<events::LeaseGrant> grants_;  // for the open segment
+  bool leases_answer_ = true;
+  uint64_t rights_ = 0;
+  bool rights_are_stale_ = false;  // revisions came since they were asked for
+  bool rights_refused_ = false;
+  base::Duration rights_asked_{0};
+  std::optional<base::Duration> failing_since_;  // the measurements of the lag
+  base::Duration not_yet_seen_{0};               // wall clock: what comes next was not there then
+  base::Duration last_seen_{0};                  // wall clock: when the last events came
+  base::Instant heard_;                          // when the clocks were last compared
+  base::Duration stream_heard_{0};               // when the stream last sent events, or owed none
   base::Duration progress_asked_{0};
   base::Duration member_lag_{
       0};  // behind the quorum, at most: what its last linearizable read took
@@ -473,6 +568,7 @@ Archiver::~Archiver() = default;
 
 std::optional<ArchiveEnd> Archiver::Step() { return session_->Step(); }
 const absl::Status& Archiver::stalled() const { return session_->stalled(); }
+absl::Status Archiver::unproven() const { return session_->unproven(); }
 
 void Archiver::Stop() {
   const std::lock_guard lock(state_->mutex);

@@ -1,6 +1,6 @@
-// One watch on the whole keyspace, whose revisions are put into segments, each closed after an
-// interval or at a size, sealed and handed on. Owned by one thread, which calls Step(); Stop() may
-// come from any.
+// One run: a watch on the whole keyspace of one member, whose revisions get their digests and are
+// put into segments, each closed after an interval or at a size, sealed and handed on. Owned by one
+// thread, which calls Step(); Stop() may come from any.
 #pragma once
 
 #include <cstdint>
@@ -17,7 +17,7 @@
 #include "base/random.h"
 #include "capture/assembler.h"
 #include "capture/cluster.h"
-#include "capture/row_digests.h"
+#include "capture/states.h"
 #include "catalog/inventory.h"
 #include "events/segment.h"
 #include "vault/seal.h"
@@ -26,12 +26,12 @@ namespace capture {
 
 // How far an archive has come.
 struct ArchivePosition {
-  int64_t revision = 0;             // the newest one that is archived; 0: it has not begun
-  std::optional<RowDigest> digest;  // of that one's rows, when it is known
-  // Their checksums, to compare what a compaction leaves of them. Empty: unknown, or too many.
-  std::vector<uint32_t> row_crcs;
-  base::Duration at{0};         // no later one was there then
-  std::string previous_sha256;  // hex, of the segment that ends with it; empty: a new chain
+  int64_t revision = 0;           // the newest one that is archived; 0: it has not begun
+  events::StateDigest state = 0;  // after that one; 0: unknown
+  uint64_t member_id = 0;         // that had this state
+  bool unproven = false;          // some archived revisions have no digest
+  base::Duration at{0};           // no later one was there then
+  std::string previous_sha256;    // hex, of the segment that ends with it; empty: a new chain
 };
 
 struct ArchiverOptions {
@@ -42,7 +42,9 @@ struct ArchiverOptions {
   uint64_t segment_bytes_max = uint64_t{8} << 20;
   vault::SealOptions seal;
   std::string keeper_version;
-  ArchivePosition position;  // where to go on
+  ArchivePosition position;          // where to go on
+  std::vector<KnownState> expected;  // what the timeline has at some revisions
+  uint64_t avoided_member = 0;       // as for ChooseArchiveSource
 };
 
 // What an archiver hands out, on the thread of Step().
@@ -55,6 +57,12 @@ class ArchiveSink {
   virtual absl::Status Segment(catalog::Object object, const std::string& path) = 0;
   // Every revision, as soon as it is whole, and the member that sent it.
   virtual void Seen(const WholeRevision& revision, uint64_t member_id) = 0;
+  // The run has read the keys. These are its digests so far; later ones come with their revisions.
+  virtual void KeysRead(const States& states, const ArchivePosition& position) = 0;
+  // For the segments that were handed out before that.
+  virtual absl::Status Witness(const catalog::Witness& witness) = 0;
+  // catalog::Object::rights, each time that it was asked for.
+  virtual void Rights(uint64_t rights) = 0;
   // At `at` the newest revision was that of `position`, and all up to it are archived.
   virtual void Watched(const ArchivePosition& position, base::Duration at) = 0;
   // All that the quorum had at `at` is archived. While the watch lags, that is long before the time
@@ -70,12 +78,15 @@ struct ArchiveEnd {
     kStopped,
     kCompacted,       // the next revision is compacted: up to `compact_revision` there is a hole
     kAnotherHistory,  // the cluster tells another history now
+    kOtherState,      // the member has `found` where the timeline has `expected`
     kGap,             // the member does not send the next revision, and does not say why
     kFailed,          // the watch ended or nothing can be stored; try again
   };
   Why why = Why::kStopped;
   int64_t compact_revision = 0;
   std::string text;
+  KnownState expected = {};
+  KnownState found = {};
 };
 
 class Archiver {
@@ -91,6 +102,8 @@ class Archiver {
   void Stop();
   // Why a segment could not be stored. Each Step() tries again, and reads nothing until it is.
   const absl::Status& stalled() const;
+  // Why the keys could not be read, several times in a row. Segments go on, without digests.
+  absl::Status unproven() const;
 
  private:
   class Session;

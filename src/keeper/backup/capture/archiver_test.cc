@@ -1,4 +1,5 @@
-// What an archiver says of the time up to which it is complete, while its watch falls behind.
+// What an archiver says of the time up to which it is complete, while its watch falls behind, and
+// how its revisions get their digests.
 #include "capture/archiver.h"
 
 #include <algorithm>
@@ -40,9 +41,15 @@ class SlowWatchTest : public testing::Test, public base::Clock, public Network, 
 
   struct Member final : client::Client {
     explicit Member(SlowWatchTest& owner) : test(owner) {}
-    absl::Status CallRaw(std::string_view method, const Message&, Message* response,
+    absl::Status CallRaw(std::string_view method, const Message& request, Message* response,
                          const client::CallOptions&) override {
-      if (method == client::kMemberList.name) return absl::OkStatus();
+      if (method == client::kMemberList.name || method == client::kAuthStatus.name)
+        return absl::OkStatus();
+      if (method == client::kRange.name &&
+          static_cast<const etcdserverpb::RangeRequest&>(request).serializable()) {
+        return test.keys_error_;
+      }
+      if (method == client::kRange.name && !test.quorum_error_.ok()) return test.quorum_error_;
       const int64_t revision = test.revision_;
       if (method == client::kRange.name) test.Lag();
       etcdserverpb::ResponseHeader* const header =
@@ -76,9 +83,16 @@ class SlowWatchTest : public testing::Test, public base::Clock, public Network, 
   absl::Status Segment(catalog::Object object, const std::string&) override {
     // It was not there yet, and neither was the next one.
     Claim(object.last_revision - 1, object.last_seen.from);
+    segments_.push_back(std::move(object));
     return absl::OkStatus();
   }
   void Seen(const WholeRevision&, uint64_t) override {}
+  void KeysRead(const States&, const ArchivePosition& position) override { read_at_ = position; }
+  absl::Status Witness(const catalog::Witness& witness) override {
+    witnesses_.push_back(witness);
+    return absl::OkStatus();
+  }
+  void Rights(uint64_t) override {}
   void Watched(const ArchivePosition& position, base::Duration at) override {
     Claim(position.revision, at);
     complete_at_ = at;
@@ -96,14 +110,18 @@ class SlowWatchTest : public testing::Test, public base::Clock, public Network, 
     client::Options options;
     options.endpoints = Member(*this).names;
     ASSERT_OK_AND_ASSIGN(cluster_, Cluster::Open(options, {}, *this));
+    BeginRun();
+    Archive();
+  }
+  void BeginRun(const std::vector<KnownState>& expected = {}) {
     archiver_ = std::make_unique<Archiver>(*cluster_, files_, *this, random_,
                                            ArchiverOptions{.cluster = "c",
                                                            .timeline = {.cluster_id = 1},
                                                            .writer = "00000000000000aa",
                                                            .segment_every = seconds(2),
-                                                           .position = {.revision = 1, .at = now_}},
+                                                           .position = {.revision = 1, .at = now_},
+                                                           .expected = expected},
                                            *this);
-    Archive();
   }
   // One a second.
   void Write() {
@@ -126,6 +144,11 @@ class SlowWatchTest : public testing::Test, public base::Clock, public Network, 
   int64_t released_ = 1;
   int64_t sent_ = 1;
   int lag_ = 0;
+  absl::Status keys_error_;
+  absl::Status quorum_error_;
+  std::vector<catalog::Object> segments_;
+  std::vector<catalog::Witness> witnesses_;
+  ArchivePosition read_at_;
   std::map<int64_t, base::Duration> written_;
   base::Duration complete_at_{0};
   base::Duration covered_at_ = now_;
@@ -181,6 +204,102 @@ TEST_F(SlowWatchTest, WhatQueuedUpDuringAPauseIsNotTakenForNew) {
     now_ += seconds(1);
   }
   EXPECT_GT(complete_at_.count(), 0);
+}
+
+// The digest of the member, whose one key was last written at `revision`.
+events::StateDigest StateAt(int64_t revision) {
+  mvccpb::KeyValue kv;
+  kv.set_key("key");
+  kv.set_mod_revision(revision);
+  events::LiveRows rows;
+  if (revision > 1) rows.Put(kv.key(), kv.SerializeAsString());
+  return rows.DigestAt(revision);
+}
+
+class RunTest : public SlowWatchTest {
+ protected:
+  void WriteAndArchive(int revisions) {
+    for (int i = 0; i < revisions; ++i) {
+      Write();
+      released_ = revision_;
+      Archive();
+    }
+  }
+};
+
+TEST_F(RunTest, SegmentsDoNotWaitForTheKeysAndAWitnessAddsTheirDigests) {
+  keys_error_ = absl::UnavailableError("too many requests");
+  BeginRun();
+  WriteAndArchive(7);
+  ASSERT_EQ(segments_.size(), 2u);
+  EXPECT_EQ(segments_.back().state, 0u);
+  EXPECT_EQ(archiver_->unproven(), keys_error_);
+
+  keys_error_ = absl::OkStatus();
+  WriteAndArchive(4);
+  ASSERT_EQ(witnesses_.size(), 1u);
+  catalog::Inventory inventory;
+  inventory.witnesses[witnesses_[0].run] = witnesses_[0];
+  for (int64_t revision = 1; revision <= segments_[1].last_revision; ++revision) {
+    EXPECT_EQ(inventory.Witnessed(segments_[0].run, revision), StateAt(revision)) << revision;
+  }
+  ASSERT_EQ(segments_.size(), 3u);
+  EXPECT_EQ(segments_[2].state_before, StateAt(segments_[1].last_revision));
+  EXPECT_EQ(segments_[2].state, StateAt(segments_[2].last_revision));
+  EXPECT_FALSE(read_at_.unproven);
+
+  ASSERT_OK_AND_ASSIGN(const std::string sealed, files_.Contents(NewPath(segments_[2].name)));
+  vault::StringSource source(sealed);
+  ASSERT_OK_AND_ASSIGN(
+      const auto opening,
+      vault::OpeningSource::Open({.encrypted = false, .plain_bytes_max = 4096}, {}, source));
+  std::string plain;
+  vault::StringSink sink(&plain, 4096);
+  ASSERT_OK(vault::Copy(*opening, sink).status());
+  ASSERT_OK_AND_ASSIGN(const events::SegmentFacts facts,
+                       events::ReadSegment(plain, [](const events::RevisionView& view) {
+                         EXPECT_EQ(view.state, StateAt(view.revision)) << view.revision;
+                         return absl::OkStatus();
+                       }));
+  EXPECT_EQ(facts.header.salt.size(), 16u);
+}
+
+TEST_F(RunTest, ACompactionDuringTheReadLeavesOnlyEarlierRevisionsUnproven) {
+  keys_error_ = absl::OutOfRangeError("etcdserver: mvcc: required revision has been compacted");
+  BeginRun();
+  WriteAndArchive(4);
+  keys_error_ = absl::OkStatus();
+  WriteAndArchive(4);
+  EXPECT_TRUE(read_at_.unproven);
+  EXPECT_EQ(segments_.front().state_before, 0u);
+  EXPECT_EQ(segments_.back().state, StateAt(segments_.back().last_revision));
+}
+
+TEST_F(RunTest, AnotherDigestEndsTheRunBeforeItsRevisionIsStored) {
+  for (const int64_t differs : {1, 3}) {
+    sent_ = 1;
+    revision_ = released_ = 4;
+    BeginRun({{2, StateAt(2)}, {differs, 77}});
+    std::optional<ArchiveEnd> end;
+    for (int i = 0; i < 5; ++i) end = archiver_->Step();
+    ASSERT_TRUE(end.has_value());
+    EXPECT_EQ(end->why, ArchiveEnd::Why::kOtherState);
+    EXPECT_EQ(end->found.digest, StateAt(differs));
+    EXPECT_THAT(segments_, testing::IsEmpty());
+  }
+}
+
+TEST_F(RunTest, ItOutlastsAnElectionButNotALostQuorum) {
+  quorum_error_ = absl::UnavailableError("etcdserver: leader changed");
+  WriteAndArchive(2);
+  quorum_error_ = absl::OkStatus();
+  WriteAndArchive(4);
+  EXPECT_EQ(segments_.front().run, segments_.back().run);
+
+  quorum_error_ = absl::UnavailableError("etcdserver: no leader");
+  std::optional<ArchiveEnd> end;
+  for (int i = 0; i < 12; ++i, now_ += seconds(1)) end = archiver_->Step();
+  EXPECT_TRUE(end.has_value());
 }
 
 }  // namespace

@@ -2,41 +2,14 @@
 
 #include <algorithm>
 
-#include "base/crc32c.h"
 #include "base/status.h"
-#include "mvcc/key_value.h"
 #include "proto/rpc.pb.h"
 
 namespace capture {
 
-absl::StatusOr<std::string_view> StoredValue(const events::EventView& event, std::string* scratch) {
-  if (!event.tombstone) return event.key_value;
-  std::string_view key;
-  if (!mvcc::DecodeKey(event.key_value, &key)) {
-    return absl::DataLossError("an event's key-value is malformed");
-  }
-  scratch->clear();
-  mvcc::AppendKeyValue({.key = key}, scratch);
-  return *scratch;
-}
-
-bool HasOnlyRows(const etcdserverpb::WatchResponse& response, int64_t revision,
-                 std::span<const uint32_t> crcs) {
-  return std::ranges::all_of(response.events(), [&](const mvccpb::Event& event) {
-    if (event.kv().mod_revision() != revision) return true;
-    std::string stored;
-    if (event.type() == mvccpb::Event::DELETE) {
-      mvcc::AppendKeyValue({.key = event.kv().key()}, &stored);
-    } else {
-      stored = event.kv().SerializeAsString();
-    }
-    return std::ranges::find(crcs, base::Crc32c(0, stored)) != crcs.end();
-  });
-}
-
 absl::Status Assembler::Take(const etcdserverpb::WatchResponse& response, base::Duration seen_from,
                              base::Duration seen_to, absl::FunctionRef<void(int64_t id)> lease_met,
-                             absl::FunctionRef<absl::Status(const WholeRevision&)> each) {
+                             absl::FunctionRef<absl::Status(WholeRevision&)> each) {
   for (const mvccpb::Event& event : response.events()) {
     const int64_t revision = event.kv().mod_revision();
     if (revision < next_revision_) {
@@ -45,7 +18,7 @@ absl::Status Assembler::Take(const etcdserverpb::WatchResponse& response, base::
                                 "the watch delivered revision {} after {}", revision,
                                 next_revision_);
       }
-      continue;  // of a watch that was opened one earlier, to see that history is still the same
+      continue;  // of a watch that was opened one earlier
     }
     if (pending() && revision > next_revision_) RETURN_IF_ERROR(Complete(each));
     if (revision != next_revision_) {
@@ -66,22 +39,16 @@ absl::Status Assembler::Take(const etcdserverpb::WatchResponse& response, base::
   return absl::OkStatus();
 }
 
-absl::Status Assembler::Complete(absl::FunctionRef<absl::Status(const WholeRevision&)> each) {
+absl::Status Assembler::Complete(absl::FunctionRef<absl::Status(WholeRevision&)> each) {
   WholeRevision whole;
   whole.view.revision = next_revision_;
   // Between two of its fragments the clock may have been set back.
   whole.view.seen_from = std::min(seen_from_, seen_to_);
   whole.view.seen_to = seen_to_;
-  std::string scratch;
   for (const PendingEvent& event : events_) {
-    const events::EventView view{.tombstone = event.tombstone, .key_value = event.key_value};
-    ASSIGN_OR_RETURN(const std::string_view stored, StoredValue(view, &scratch));
-    digester_.Add(event.tombstone, stored);
-    (event.tombstone ? whole.deletion_crcs : whole.put_crcs).push_back(base::Crc32c(0, stored));
-    whole.view.events.push_back(view);
+    whole.view.events.push_back({.tombstone = event.tombstone, .key_value = event.key_value});
     whole.keys_added += int64_t{event.creates} - int64_t{event.tombstone};
   }
-  whole.digest = digester_.Take();
   absl::Status status = each(whole);
   ++next_revision_;
   events_.clear();

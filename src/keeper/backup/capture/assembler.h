@@ -3,14 +3,12 @@
 #pragma once
 
 #include <cstdint>
-#include <span>
 #include <string>
 #include <vector>
 
 #include "absl/functional/function_ref.h"
 #include "absl/status/status.h"
 #include "base/clock.h"
-#include "capture/row_digests.h"
 #include "events/segment.h"
 
 namespace etcdserverpb {
@@ -22,10 +20,7 @@ namespace capture {
 // A revision that is complete. The views are valid during the call that hands it out.
 struct WholeRevision {
   events::RevisionView view;
-  RowDigest digest;
-  int64_t keys_added = 0;          // created less deleted
-  std::vector<uint32_t> put_crcs;  // as in RowChecksums
-  std::vector<uint32_t> deletion_crcs;
+  int64_t keys_added = 0;  // created less deleted
 };
 
 class Assembler {
@@ -40,7 +35,7 @@ class Assembler {
   // out of order; the first error of `each`.
   absl::Status Take(const etcdserverpb::WatchResponse& response, base::Duration seen_from,
                     base::Duration seen_to, absl::FunctionRef<void(int64_t id)> lease_met,
-                    absl::FunctionRef<absl::Status(const WholeRevision&)> each);
+                    absl::FunctionRef<absl::Status(WholeRevision&)> each);
 
   int64_t next_revision() const { return next_revision_; }
   // Events of a revision of which more fragments must come.
@@ -53,21 +48,12 @@ class Assembler {
     bool creates = false;
     std::string key_value;
   };
-  absl::Status Complete(absl::FunctionRef<absl::Status(const WholeRevision&)> each);
+  absl::Status Complete(absl::FunctionRef<absl::Status(WholeRevision&)> each);
 
   int64_t next_revision_;
   std::vector<PendingEvent> events_;  // of next_revision_
   size_t pending_bytes_ = 0;
   base::Duration seen_from_{0}, seen_to_{0};
-  RowDigester digester_;
 };
-
-// What a row of the key bucket holds for an event: of a put the key-value as it is, of a deletion
-// the key alone, which is put into `scratch`. DataLoss when the bytes are no key-value.
-absl::StatusOr<std::string_view> StoredValue(const events::EventView& event, std::string* scratch);
-
-// Whether each event of `revision` in the response has one of these checksums of a WholeRevision.
-bool HasOnlyRows(const etcdserverpb::WatchResponse& response, int64_t revision,
-                 std::span<const uint32_t> crcs);
 
 }  // namespace capture

@@ -4,7 +4,6 @@
 #include "base/testing.h"
 #include "capture/assembler.h"
 #include "capture/examine.h"
-#include "capture/row_digests.h"
 #include "capture/timeline.h"
 #include "proto/rpc.pb.h"
 #include "support/memory_files.h"
@@ -100,101 +99,6 @@ TEST_F(AssemblerTest, LeasesOfPutsAreMet) {
   EXPECT_THAT(leases_, ElementsAre(7, 9));
 }
 
-TEST_F(AssemblerTest, TheSameRowsHaveTheSameDigestHoweverTheyCame) {
-  std::vector<RowDigest> digests;
-  for (const bool fragments : {false, true}) {
-    Assembler assembler(10);
-    const auto take = [&](const etcdserverpb::WatchResponse& answer) {
-      ASSERT_OK(assembler.Take(
-          answer, base::Duration(0), base::Duration(0), [](int64_t) {},
-          [&](const WholeRevision& revision) {
-            digests.push_back(revision.digest);
-            return absl::OkStatus();
-          }));
-    };
-    if (fragments) {
-      take(Answer({{10, "a"}}, true));
-      take(Answer({{10, "b", true}}));
-    } else {
-      take(Answer({{10, "a"}, {10, "b", true}}));
-    }
-  }
-  ASSERT_EQ(digests.size(), 2u);
-  EXPECT_EQ(digests[0], digests[1]);
-}
-
-// --- row digests ---
-
-RowDigest DigestOf(const std::string& row) {
-  RowDigester digester;
-  digester.Add(false, row);
-  return digester.Take();
-}
-
-RowDigests Rows(int64_t first, const std::vector<std::string>& rows) {
-  RowDigests digests;
-  for (const std::string& row : rows) digests.Append(first++, DigestOf(row));
-  return digests;
-}
-
-TEST(RowDigests, ComparesWhatBothHave) {
-  const auto compared = Rows(5, {"a", "b", "c", "d"}).CompareWith(Rows(6, {"b", "c", "d", "e"}), 6);
-  EXPECT_EQ(compared.from, 6);
-  EXPECT_EQ(compared.to, 8);
-  EXPECT_FALSE(compared.first_difference.has_value());
-}
-
-TEST(RowDigests, NamesTheFirstDifference) {
-  const auto compared = Rows(5, {"a", "b", "X", "d"}).CompareWith(Rows(5, {"a", "b", "c", "D"}), 0);
-  EXPECT_EQ(compared.first_difference, 7);
-}
-
-TEST(RowDigests, ThatShareNothingProveNothing) {
-  const auto compared = Rows(5, {"a"}).CompareWith(Rows(9, {"a"}), 0);
-  EXPECT_EQ(compared.from, compared.to);
-}
-
-TEST(RowDigests, AGapBeginsAnew) {
-  RowDigests digests = Rows(5, {"a", "b"});
-  digests.Append(9, DigestOf("z"));
-  EXPECT_EQ(digests.first(), 9);
-  EXPECT_EQ(digests.last(), 9);
-}
-
-TEST(RowDigests, OfAnEmptyClusterAreLoadedToo) {
-  MemoryFiles files;
-  ASSERT_OK(RowDigests().Save(files, "/rows", "of an empty cluster"));
-  std::string source;
-  EXPECT_OK(RowDigests::Load(files, "/rows", &source).status());
-  EXPECT_EQ(source, "of an empty cluster");
-}
-
-TEST(RowDigests, AreLoadedAsTheyWereSavedAndDamageIsFound) {
-  MemoryFiles files;
-  RowDigests saved = Rows(5, {"a", "b", "c"});
-  saved.checksums().Append(7, {9, 8});
-  ASSERT_OK(saved.Save(files, "/rows", "full 7"));
-  std::string source;
-  ASSERT_OK_AND_ASSIGN(const RowDigests loaded, RowDigests::Load(files, "/rows", &source));
-  EXPECT_EQ(source, "full 7");
-  EXPECT_EQ(loaded.first(), 5);
-  EXPECT_EQ(loaded.last(), 7);
-  EXPECT_EQ(loaded.at(6), saved.at(6));
-  EXPECT_EQ(loaded.checksums().rows, (std::vector<RowChecksums::Row>{{7, 8}, {7, 9}}));
-  EXPECT_TRUE(loaded.checksums().Covers(7) && !loaded.checksums().Covers(6));
-  const std::string whole = *files.Contents("/rows");
-  for (size_t at = 0; at < whole.size(); ++at) {
-    std::string flipped = whole;
-    flipped[at] = static_cast<char>(flipped[at] ^ 1);
-    files.Put("/rows", flipped);
-    EXPECT_THAT(RowDigests::Load(files, "/rows", &source),
-                StatusIs(absl::StatusCode::kDataLoss, testing::_));
-    files.Put("/rows", whole.substr(0, at));
-    EXPECT_THAT(RowDigests::Load(files, "/rows", &source),
-                StatusIs(absl::StatusCode::kDataLoss, testing::_));
-  }
-}
-
 // --- a full's bytes ---
 
 TEST(Examine, SaysWhatAnEtcdSnapshotHolds) {
@@ -208,8 +112,8 @@ TEST(Examine, SaysWhatAnEtcdSnapshotHolds) {
   EXPECT_EQ(full.bounds.revision, summary.revision);
   EXPECT_EQ(full.key_count, summary.total_keys);
   EXPECT_EQ(full.storage_version, "3.7.0");
-  EXPECT_EQ(full.rows.first(), 2);
-  EXPECT_EQ(full.rows.last(), summary.revision);
+  EXPECT_EQ(full.states.first, 1);
+  EXPECT_EQ(full.states.last(), summary.revision);
   uint64_t counted = 0;
   for (const auto& [prefix, count] : full.prefix_counts) counted += count;
   EXPECT_EQ(counted, full.key_count);

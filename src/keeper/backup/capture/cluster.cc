@@ -1,6 +1,7 @@
 #include "capture/cluster.h"
 
 #include <algorithm>
+#include <set>
 #include <utility>
 
 #include "base/status.h"
@@ -16,6 +17,7 @@ constexpr base::Duration kFirstRound = std::chrono::seconds(1);
 constexpr base::Duration kBetweenRounds = std::chrono::milliseconds(200);
 // For so long after a quorum was awaited in vain, it is not awaited again.
 constexpr base::Duration kQuorumMissedFor = std::chrono::seconds(10);
+constexpr int64_t kSampledKeys = 64;
 
 // An alarm reads "memberID:7 alarm:CORRUPT". Without an id, it is not known which member is wrong.
 void ReadAlarms(MemberState* member) {
@@ -91,6 +93,29 @@ absl::Status ReadWithQuorum(client::Client& client, base::Duration timeout, Memb
   // A proxy that spreads the calls over the members gives no evidence either.
   if (read->header().member_id() != state->member_id) state->members.clear();
   return absl::OkStatus();
+}
+
+// Looks among the first keys: as they are, and at the first revision in case all have changed
+// since.
+bool ShareRows(client::Client& one, client::Client& other, base::Duration timeout) {
+  etcdserverpb::RangeRequest request;
+  request.set_key(std::string(1, '\0'));
+  request.set_range_end(std::string(1, '\0'));
+  request.set_limit(kSampledKeys);
+  request.set_serializable(true);
+  for (const int64_t revision : {0, 2}) {
+    request.set_revision(revision);
+    std::set<std::string> rows;
+    for (client::Client* member : {&one, &other}) {
+      const auto page =
+          member->Call(client::kRange, request, {.timeout = timeout, .fail_fast = true});
+      if (!page.ok()) break;
+      for (const mvccpb::KeyValue& kv : page->kvs()) {
+        if (!rows.insert(kv.SerializeAsString()).second) return true;
+      }
+    }
+  }
+  return false;
 }
 
 // Shortens gRPC's text for a closed port. A server that rejects a client certificate only hangs up,
@@ -240,6 +265,20 @@ void Cluster::RereadNamesakes(base::Duration timeout, std::vector<MemberState>* 
   }
 }
 
+void Cluster::CompareLoneMembers(base::Duration timeout, std::vector<MemberState>* members) {
+  for (MemberState& lone : *members) {
+    if (!lone.quorum.ok() || VoterCount(lone.members) != 1) continue;
+    const auto larger = std::ranges::find_if(*members, [&](const MemberState& other) {
+      return other.quorum.ok() && other.cluster_id == lone.cluster_id &&
+             VoterCount(other.members) > 1;
+    });
+    if (larger == members->end()) continue;
+    const auto one = ClientOf(lone.endpoint, timeout);
+    const auto other = ClientOf(larger->endpoint, timeout);
+    lone.shares_rows = one.ok() && other.ok() && ShareRows(**one, **other, timeout);
+  }
+}
+
 ClusterView Cluster::AskMembership(const HistoryMark& known, base::Duration round,
                                    base::Duration timeout) {
   std::vector<MemberState> members = AskAll(endpoints(), round, /*read=*/true);
@@ -257,6 +296,7 @@ ClusterView Cluster::AskMembership(const HistoryMark& known, base::Duration roun
     }
   }
   RereadNamesakes(timeout, &members);
+  CompareLoneMembers(timeout, &members);
   return Identify(known, std::move(members));
 }
 
@@ -326,7 +366,7 @@ std::string Cluster::QuorumBeside(const HistoryMark& survivor, base::Duration ti
   return "";
 }
 
-absl::StatusOr<std::string> Cluster::AuthVersion(base::Duration timeout) {
+absl::StatusOr<uint64_t> Cluster::Rights(base::Duration timeout) {
   std::string endpoint;
   {
     const base::MutexLock lock(mutex_);
@@ -334,10 +374,32 @@ absl::StatusOr<std::string> Cluster::AuthVersion(base::Duration timeout) {
   }
   if (endpoint.empty()) return absl::UnavailableError("the cluster has no quorum");
   ASSIGN_OR_RETURN(const auto client, ClientOf(endpoint, timeout));
+  return AskRights(*client, timeout);
+}
+
+absl::StatusOr<uint64_t> AskRights(client::Client& member, base::Duration timeout) {
   ASSIGN_OR_RETURN(const auto answer,
-                   client->Call(client::kAuthStatus, {},
-                                {.timeout = timeout, .require_leader = true, .fail_fast = true}));
-  return fmt::format("{} at {}", answer.enabled() ? "on" : "off", answer.authrevision());
+                   member.Call(client::kAuthStatus, {},
+                               {.timeout = timeout, .require_leader = true, .fail_fast = true}));
+  return RightsOf(answer.authrevision(), answer.enabled());
+}
+
+std::vector<KnownState> Cluster::StatesOfVoters(const HistoryMark& known, uint64_t except,
+                                                int64_t revision, base::Duration timeout) {
+  std::vector<std::string> urls = UrlsOfOtherVoters(known, {}, UsesTls(options_));
+  urls.insert(urls.begin(), endpoints().begin(), endpoints().end());
+  std::vector<KnownState> states;
+  for (const MemberState& voter : AskAll(urls, timeout, /*read=*/true)) {
+    if (!voter.quorum.ok() || voter.cluster_id != known.cluster_id || voter.member_id == except ||
+        !HasMajorityOf(known.members, voter.members) ||
+        std::ranges::count(states, voter.member_id, &KnownState::member_id) > 0) {
+      continue;
+    }
+    const auto client = ClientOf(voter.endpoint, timeout);
+    const auto digest = client.ok() ? ReadState(**client, revision) : client.status();
+    if (digest.ok()) states.push_back({revision, *digest, voter.member_id});
+  }
+  return states;
 }
 
 }  // namespace capture

@@ -17,6 +17,7 @@
 #include "base/clock.h"
 #include "base/mutex.h"
 #include "capture/network.h"
+#include "capture/states.h"
 #include "capture/timeline.h"
 #include "client/client.h"
 
@@ -57,6 +58,9 @@ struct MemberState {
   absl::Status quorum = absl::UnavailableError("it was not asked");
   int64_t later_revision = 0;  // of a read after those of all other endpoints; 0: there was none
   std::optional<Ambiguous> split;  // the state of the cluster, if it is that
+  // It is alone, and has a row of a larger cluster with its id: it has left that, and was not
+  // wiped.
+  bool shares_rows = false;
 
   bool Leads() const { return leader != 0 && leader == member_id; }
 };
@@ -105,9 +109,13 @@ class Cluster {
   // has a quorum and has come as far; empty: none.
   std::string QuorumBeside(const HistoryMark& survivor, base::Duration timeout);
 
-  // A text that changes with every change of users, roles or whether auth is on, from a member that
-  // had a quorum at the last survey. Unimplemented before etcd 3.5.
-  absl::StatusOr<std::string> AuthVersion(base::Duration timeout);
+  // AskRights of a member that had a quorum at the last survey.
+  absl::StatusOr<uint64_t> Rights(base::Duration timeout);
+
+  // What each of the known voters but `except` has at a revision, if it says. It reads all their
+  // keys, also where they are no endpoints.
+  std::vector<KnownState> StatesOfVoters(const HistoryMark& known, uint64_t except,
+                                         int64_t revision, base::Duration timeout);
 
   // The client that surveys use for an endpoint.
   absl::StatusOr<std::shared_ptr<client::Client>> ClientOf(const std::string& endpoint,
@@ -128,6 +136,7 @@ class Cluster {
   std::vector<MemberState> AskAll(const std::vector<std::string>& urls, base::Duration timeout,
                                   bool read);
   void RereadNamesakes(base::Duration timeout, std::vector<MemberState>* members);
+  void CompareLoneMembers(base::Duration timeout, std::vector<MemberState>* members);
   ClusterView AskMembership(const HistoryMark& known, base::Duration round, base::Duration timeout);
   // Adds to each member's client URLs the endpoints at which it has last responded.
   HistoryMark WithAliases(HistoryMark known);
@@ -150,5 +159,12 @@ class Cluster {
 
 // The newest revision by a linearizable read of one member. Fails at once where it knows no leader.
 absl::StatusOr<int64_t> QuorumRevision(client::Client& member, base::Duration timeout);
+
+// catalog::Object::rights. Turning auth on is the one change that keeps etcd's auth revision.
+inline uint64_t RightsOf(uint64_t auth_revision, bool enabled) {
+  return 2 * (auth_revision == 0 ? 1 : auth_revision) + (enabled ? 1 : 0);
+}
+// It costs the cluster a raft entry. Unimplemented before etcd 3.5.
+absl::StatusOr<uint64_t> AskRights(client::Client& member, base::Duration timeout);
 
 }  // namespace capture

@@ -6,10 +6,12 @@
 #include <unordered_map>
 #include <vector>
 
-#include "base/crc32c.h"
+#include "base/bytes.h"
 #include "base/status.h"
 #include "bolt/db.h"
 #include "bolt/tx.h"
+#include "capture/cluster.h"
+#include "catalog/prefixes.h"
 #include "mvcc/key_value.h"
 #include "snapshot/records.h"
 #include "text/encryption_prefix.h"
@@ -20,56 +22,60 @@ namespace {
 // Prefixes that are counted apart; a cluster whose keys have no order to them is not described by
 // ten thousand lines.
 constexpr size_t kPrefixesMax = 1000;
-// What is counted goes into the snapshot's record, whose size clients must not decide.
-constexpr size_t kPrefixBytesMax = 128;
 
-void CountPrefix(std::string_view key, bool leased, Examination* out) {
-  std::string prefix(TopPrefix(key));
-  const bool fits = out->prefix_counts.size() < kPrefixesMax || out->prefix_counts.contains(prefix);
-  if (!fits || prefix.size() > kPrefixBytesMax) prefix = kOtherPrefixes;
-  ++out->prefix_counts[prefix];
-  if (leased) ++out->leased_counts[prefix];
+struct PrefixKeys {
+  uint64_t all = 0;
+  uint64_t leased = 0;
+};
+
+void CountPrefixes(const std::map<std::string_view, PrefixKeys>& prefixes, Examination* out) {
+  for (const auto& [prefix, keys] : prefixes) {
+    std::string name = catalog::PrefixName(prefix, keys.all);
+    if (out->prefix_counts.size() >= kPrefixesMax && !out->prefix_counts.contains(name)) {
+      name = kOtherPrefixes;
+    }
+    out->prefix_counts[name] += keys.all;
+    if (keys.leased > 0) out->leased_counts[name] += keys.leased;
+  }
 }
 
-// Walks the rows in order and gives each revision of the window its digest.
-class WindowRows {
+// Walks the rows in order, and gives each revision from the compact one on its digest.
+class StateWalk {
  public:
-  explicit WindowRows(Examination* out) : out_(*out), current_(out->bounds.compact_revision) {}
+  // Revision 1 is the empty store: the first change of all has 2.
+  explicit StateWalk(Examination* out)
+      : out_(*out), current_(std::max(out->bounds.compact_revision, int64_t{1})) {}
 
   absl::Status Add(const snapshot::KeyRecord& record) {
-    const mvcc::Revision at = record.revision.revision;
-    if (at.main <= out_.bounds.compact_revision) return absl::OkStatus();
-    if (at.main != current_) {
-      Close();
-      // Revision 1 is the empty store: the first change of all has 2.
-      const int64_t next = std::max(current_ + 1, int64_t{2});
-      if (at.main != next) {
-        return base::MakeStatus(absl::StatusCode::kDataLoss,
-                                "revision {} is missing though nothing above {} is compacted", next,
-                                out_.bounds.compact_revision);
-      }
-      current_ = at.main;
+    const int64_t revision = record.revision.revision.main;
+    if (revision > current_ + 1) {
+      return base::MakeStatus(absl::StatusCode::kDataLoss,
+                              "revision {} is missing though nothing above {} is compacted",
+                              current_ + 1, out_.bounds.compact_revision);
     }
-    digester_.Add(record.revision.tombstone, record.value);
-    open_ = true;
+    if (revision > current_) {
+      Close();
+      current_ = revision;
+    }
+    if (record.revision.tombstone || record.value.empty()) {
+      rows_.Delete(record.user_key);
+    } else {
+      rows_.Put(record.user_key, record.value);
+    }
     return absl::OkStatus();
   }
-  void Close() {
-    if (open_) out_.rows.Append(current_, digester_.Take());
-    open_ = false;
-  }
+  void Close() { out_.states.Append(current_, rows_.DigestAt(current_)); }
 
  private:
   Examination& out_;
   int64_t current_;
-  bool open_ = false;
-  RowDigester digester_;
+  events::LiveRows rows_;
 };
 
-// What the rows say: digests of the window's, counts and prefixes of the live ones.
+// What the rows say: the digests of the revisions, and counts and prefixes of the live keys.
 absl::Status ReadRows(const bolt::ReadTx& tx, Examination* out) {
   std::unordered_map<std::string, std::string_view> live;  // values, until the view ends
-  WindowRows window(out);
+  StateWalk walk(out);
   RETURN_IF_ERROR(
       snapshot::ForEachRecord(tx, [&](const snapshot::KeyRecord& record) -> absl::Status {
         if (record.revision.tombstone || record.value.empty()) {
@@ -77,25 +83,41 @@ absl::Status ReadRows(const bolt::ReadTx& tx, Examination* out) {
         } else {
           live[std::string(record.user_key)] = record.value;
         }
-        return window.Add(record);
+        return walk.Add(record);
       }));
-  window.Close();
+  walk.Close();
   out->key_count = live.size();
-  RowChecksums& checksums = out->rows.checksums();
-  checksums.through = out->bounds.revision;
+
   // In the order of the file, which may be larger than memory.
-  std::vector<std::string_view> values;
-  values.reserve(live.size());
-  for (const auto& [key, stored] : live) values.push_back(stored);
-  std::ranges::sort(values, {}, [](std::string_view stored) { return stored.data(); });
-  for (const std::string_view stored : values) {
-    ASSIGN_OR_RETURN(const mvcc::KeyValue kv, mvcc::DecodeKeyValue(stored));
-    CountPrefix(kv.key, kv.lease != 0, out);
-    checksums.rows.push_back({kv.mod_revision, base::Crc32c(0, stored)});
+  using Live = decltype(live)::value_type;
+  std::vector<const Live*> rows;
+  rows.reserve(live.size());
+  for (const Live& row : live) rows.push_back(&row);
+  std::ranges::sort(rows, {}, [](const Live* row) { return row->second.data(); });
+  std::map<std::string_view, PrefixKeys> prefixes;
+  for (const Live* row : rows) {
+    ASSIGN_OR_RETURN(const mvcc::KeyValue kv, mvcc::DecodeKeyValue(row->second));
+    PrefixKeys& keys = prefixes[TopPrefix(row->first)];
+    ++keys.all;
+    keys.leased += kv.lease != 0 ? 1 : 0;
     text::AddEncryptionPrefix(kv.value, &out->encryptions);
   }
-  std::ranges::sort(checksums.rows);
+  CountPrefixes(prefixes, out);
   return absl::OkStatus();
+}
+
+absl::StatusOr<uint64_t> RightsIn(const bolt::ReadTx& tx) {
+  uint64_t revision = 0;
+  bool enabled = false;
+  ASSIGN_OR_RETURN(const auto bucket, snapshot::FindBucket(tx, "auth"));
+  if (bucket.has_value()) {
+    RETURN_IF_ERROR(snapshot::ForEach(*bucket, [&](std::string_view key, std::string_view value) {
+      if (key == "authRevision" && value.size() == 8) revision = base::LoadBe64(value.data());
+      if (key == "authEnabled") enabled = value == "\x01";
+      return absl::OkStatus();
+    }));
+  }
+  return RightsOf(revision, enabled);
 }
 
 }  // namespace
@@ -124,6 +146,7 @@ absl::StatusOr<Examination> Examine(base::Files& files, base::Clock& clock, cons
   Examination out;
   ASSIGN_OR_RETURN(out.bounds, snapshot::BoundsOf(*opened.tx));
   ASSIGN_OR_RETURN(out.storage_version, snapshot::StorageVersion(*opened.tx));
+  ASSIGN_OR_RETURN(out.rights, RightsIn(*opened.tx));
   // Both walk all rows; beside each other they take half the time.
   auto hashing =
       std::async(options.one_thread ? std::launch::deferred : std::launch::async,

@@ -11,7 +11,7 @@
 #include "absl/status/statusor.h"
 #include "base/clock.h"
 #include "base/files.h"
-#include "capture/row_digests.h"
+#include "capture/states.h"
 #include "snapshot/inspect.h"
 #include "snapshot/replay.h"
 
@@ -22,9 +22,10 @@ struct Examination {
   snapshot::HashKv hash;  // at bounds.revision
   std::string storage_version;
   uint64_t key_count = 0;                         // live keys
-  std::map<std::string, uint64_t> prefix_counts;  // of each top-level prefix
+  std::map<std::string, uint64_t> prefix_counts;  // by catalog::PrefixName
   std::map<std::string, uint64_t> leased_counts;  // those of them that have a lease
-  RowDigests rows;                                // of (compact revision, revision]
+  States states;                                  // from the compact revision on
+  uint64_t rights = 0;                            // as in catalog::Object
   // How values of Kubernetes say that they are encrypted: "k8s:enc:aescbc:v1:key1:".
   std::set<std::string> encryptions;
 };

@@ -158,28 +158,13 @@ absl::Status ReadMembers(const bolt::ReadTx& tx, std::vector<catalog::Member>* m
 }
 
 // Reads what the examination leaves out, from a file that has passed it.
-absl::Status ReadOriginAndEarlierHash(base::Files& files, base::Clock& clock,
-                                      const std::string& path, const FullOptions& options,
-                                      Full* full) {
+absl::Status ReadOriginAndMembers(base::Files& files, base::Clock& clock, const std::string& path,
+                                  Full* full) {
   ASSIGN_OR_RETURN(const auto db,
                    bolt::DB::Open(files, path, {.read_only = true, .map_reserve_bytes = 0}, clock));
   const auto tx = db->BeginRead();
   ASSIGN_OR_RETURN(full->origin, snapshot::ReadOrigin(*tx));
-  RETURN_IF_ERROR(ReadMembers(*tx, &full->members));
-
-  const snapshot::Bounds& bounds = full->examination.bounds;
-  if (!options.earlier.has_value() ||
-      options.earlier->compact_revision != bounds.compact_revision) {
-    return absl::OkStatus();
-  }
-  const int64_t revision = options.earlier->revision;
-  if (revision == bounds.revision) {
-    full->earlier_hash = full->examination.hash.hash;
-  } else if (revision > bounds.compact_revision && revision < bounds.revision) {
-    ASSIGN_OR_RETURN(const snapshot::HashKv hash, snapshot::HashKvOf(*tx, revision));
-    full->earlier_hash = hash.hash;
-  }
-  return absl::OkStatus();
+  return ReadMembers(*tx, &full->members);
 }
 
 }  // namespace
@@ -262,7 +247,7 @@ absl::StatusOr<Full> TakeFull(Cluster& cluster, base::Files& files, base::Clock&
                             full.member.endpoint, full.examination.bounds.revision,
                             full.member.revision);
   }
-  RETURN_IF_ERROR(ReadOriginAndEarlierHash(files, clock, snapshot.path(), options, &full));
+  RETURN_IF_ERROR(ReadOriginAndMembers(files, clock, snapshot.path(), &full));
   // An error costs only the pacing: the file is removed all the same.
   if (paced) ShrinkGently(files, clock, snapshot.path()).IgnoreError();
   sealed.Keep();

@@ -47,8 +47,6 @@ struct FullOptions {
   // As for ChooseSnapshotSource.
   uint64_t previous_member = 0;
   std::set<uint64_t> failed_members = {};
-  // The bounds of an earlier snapshot whose HashKV is to be computed from this one too.
-  std::optional<snapshot::Bounds> earlier = {};
 };
 
 struct Full {
@@ -56,8 +54,6 @@ struct Full {
   Examination examination;
   snapshot::Origin origin;
   std::vector<catalog::Member> members;  // as the snapshot records them
-  // HashKV at FullOptions::earlier; none when a compaction since makes the two incomparable.
-  std::optional<uint32_t> earlier_hash;
   vault::Sealed sealed;
   // Its revision was the newest at some moment in here.
   catalog::Seen seen;

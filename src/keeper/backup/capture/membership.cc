@@ -17,10 +17,6 @@ bool Lists(const std::vector<catalog::Member>& members, uint64_t id) {
   return std::ranges::find(members, id, &catalog::Member::id) != members.end();
 }
 
-size_t VoterCount(const std::vector<catalog::Member>& members) {
-  return static_cast<size_t>(std::ranges::count(members, false, &catalog::Member::learner));
-}
-
 // A linearizable read of one cluster never returns less than an earlier one.
 bool FellBehind(const MemberState& a, const MemberState& b) {
   return a.later_revision != 0 && b.quorum.ok() && a.later_revision < b.revision;
@@ -81,6 +77,13 @@ absl::Status WhyPassedOver(const HistoryMark& known, const MemberState& best,
     const bool avoidable = member.corrupt && !best.corrupt && best.quorum.ok();
     return avoidable ? base::MakeStatus(kCode, "it has a CORRUPT alarm") : absl::OkStatus();
   }
+  if (member.shares_rows) {
+    return base::MakeStatus(
+        kCode,
+        "it has left the cluster of {} with its data, as --force-new-cluster does, and may "
+        "have taken writes since; save its snapshot before you stop it",
+        best.endpoint);
+  }
   if (member.cluster_id == best.cluster_id) {
     return base::MakeStatus(kCode,
                             "it has the cluster's id, but is not in one cluster with {}; if it was "
@@ -98,6 +101,7 @@ absl::Status WhyPassedOver(const HistoryMark& known, const MemberState& best,
 
 // A wiped member founds its cluster alone. After a restore that has the id from before it.
 bool LooksWiped(const MemberState& member, const MemberState& best) {
+  if (member.shares_rows) return false;
   return member.revision <= 1 ||
          (VoterCount(member.members) == 1 && VoterCount(best.members) > 1 &&
           (member.cluster_id == best.cluster_id || member.revision < best.revision));
@@ -121,6 +125,10 @@ std::optional<Ambiguous> SplitOf(const MemberState& best, const std::vector<Memb
 }
 
 }  // namespace
+
+size_t VoterCount(const std::vector<catalog::Member>& members) {
+  return static_cast<size_t>(std::ranges::count(members, false, &catalog::Member::learner));
+}
 
 HistoryMark MarkOf(const MemberState& member) {
   return {.cluster_id = member.cluster_id,

@@ -16,6 +16,8 @@ namespace capture {
 // What a member says of its history.
 HistoryMark MarkOf(const MemberState& member);
 
+size_t VoterCount(const std::vector<catalog::Member>& members);
+
 // Whether `members` include a majority of the voters among `known`.
 bool HasMajorityOf(const std::vector<catalog::Member>& known,
                    const std::vector<catalog::Member>& members);

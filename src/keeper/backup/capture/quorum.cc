@@ -76,6 +76,7 @@ absl::StatusOr<HistoryMark> HistoryOf(const std::vector<MemberState>& members) {
   // A survivor of another history may have reached the old revision, and then only this shows it.
   if (!now.quorum) now.raft_index = best.raft_index;
   for (const MemberState& member : usable) {
+    now.storage_versions.insert(member.storage_version);
     // After a linearizable read a follower is as good, unless a proxy may have sent that elsewhere.
     const bool is_current = member.Leads() || !member.members.empty();
     if (now.quorum && is_current) now.raft_index = std::max(now.raft_index, member.raft_index);
@@ -97,14 +98,15 @@ absl::StatusOr<MemberState> ChooseSnapshotSource(const std::vector<MemberState>&
                            [&](const auto& a, const auto& b) { return rank(a) < rank(b); });
 }
 
-absl::StatusOr<MemberState> ChooseArchiveSource(const std::vector<MemberState>& members) {
+absl::StatusOr<MemberState> ChooseArchiveSource(const std::vector<MemberState>& members,
+                                                uint64_t avoided) {
   ASSIGN_OR_RETURN(const std::vector<MemberState> usable, UsableMembers(members));
   if (!usable.front().quorum.ok()) {
     return base::Annotate(NoMemberServes(members), "the cluster has no quorum");
   }
-  const auto leader =
-      std::find_if(usable.begin(), usable.end(), [](const MemberState& m) { return m.Leads(); });
-  return leader == usable.end() ? usable.front() : *leader;
+  return *std::ranges::min_element(usable, {}, [avoided](const MemberState& m) {
+    return std::pair(m.member_id == avoided, !m.Leads());
+  });
 }
 
 }  // namespace capture

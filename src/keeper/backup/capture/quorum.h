@@ -33,7 +33,9 @@ absl::StatusOr<MemberState> ChooseSnapshotSource(const std::vector<MemberState>&
                                                  uint64_t previous,
                                                  const std::set<uint64_t>& failed);
 
-// A member with a quorum; the leader if possible, since snapshots come from the followers.
-absl::StatusOr<MemberState> ChooseArchiveSource(const std::vector<MemberState>& members);
+// A member with a quorum; if possible not `avoided`, and the leader, since snapshots come from the
+// followers.
+absl::StatusOr<MemberState> ChooseArchiveSource(const std::vector<MemberState>& members,
+                                                uint64_t avoided = 0);
 
 }  // namespace capture

@@ -20,6 +20,7 @@ struct HistoryMark {
   std::vector<catalog::Member> members;  // by id; empty: unknown
   std::set<uint64_t> former_members;     // the ids of those that have left
   std::string split;  // not empty: the endpoints are several live clusters; it is not stored
+  std::set<std::string> storage_versions;  // of the members that responded; not stored either
 };
 
 // What a survey tells members from strangers by. The two differ until a break is accepted.

@@ -13,6 +13,7 @@
 #include "bundle/check.h"
 #include "bundle/contents.h"
 #include "capture/examine.h"
+#include "catalog/prefixes.h"
 #include "client/client.h"
 #include "client/methods.h"
 #include "client/watch.h"
@@ -30,14 +31,16 @@ namespace {
 constexpr base::Duration kCallTimeout = std::chrono::seconds(10);
 constexpr int64_t kPageKeys = 1'000;
 
-// A snapshot counts prefixes together that are too many or too long.
+// Stores of formats 1 and 2 name every prefix. A snapshot counts together those that are too many.
 std::map<std::string, uint64_t> AsCountedIn(const catalog::Object& snapshot,
                                             const std::map<std::string, uint64_t>& counts) {
   const std::string others(capture::kOtherPrefixes);
-  if (!snapshot.prefix_counts.contains(others)) return counts;
   std::map<std::string, uint64_t> folded;
   for (const auto& [prefix, count] : counts) {
-    folded[snapshot.prefix_counts.contains(prefix) ? prefix : others] += count;
+    const std::string name = snapshot.state == 0 ? prefix : catalog::PrefixName(prefix, count);
+    const bool apart =
+        snapshot.prefix_counts.contains(name) || !snapshot.prefix_counts.contains(others);
+    folded[apart ? name : others] += count;
   }
   return folded;
 }

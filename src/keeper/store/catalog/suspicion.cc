@@ -10,11 +10,12 @@
 #include <string_view>
 #include <vector>
 
+#include "catalog/prefixes.h"
+
 namespace catalog {
 namespace {
 
-// Counts the keys of prefixes that a snapshot does not count apart: there are too many, or too
-// long.
+// Counts the keys of prefixes that a snapshot does not count apart, because there are too many.
 constexpr char kUncountedPrefixes[] = "(other)";
 
 // Kubernetes deletes these when they are old, so they are not even part of the total.
@@ -38,15 +39,6 @@ constexpr std::string_view kLastingResources[] = {"apiextensions.k8s.io",
                                                   "services",
                                                   "statefulsets"};
 
-// "pods" of "/registry/pods/"; none for a prefix that is not Kubernetes'.
-std::optional<std::string_view> ResourceOfPrefix(std::string_view prefix) {
-  for (const std::string_view root : {"/registry/", "/kubernetes.io/"}) {
-    if (prefix.size() <= root.size() || !prefix.starts_with(root)) continue;
-    return prefix.substr(root.size(), prefix.size() - root.size() - 1);
-  }
-  return std::nullopt;
-}
-
 bool IsAmong(std::span<const std::string_view> resources, std::optional<std::string_view> one) {
   return std::ranges::find(resources, one) != resources.end();
 }
@@ -54,6 +46,19 @@ bool IsAmong(std::span<const std::string_view> resources, std::optional<std::str
 uint64_t CountIn(const std::map<std::string, uint64_t>& counts, const std::string& prefix) {
   const auto found = counts.find(prefix);
   return found == counts.end() ? 0 : found->second;
+}
+
+// The keys that a snapshot has of what an earlier one counted as `name`. Stores of formats 1 and 2
+// name every prefix.
+uint64_t KeysNamed(const Object& full, const std::string& name) {
+  if (const auto same = full.prefix_counts.find(name);
+      same != full.prefix_counts.end() && SmallNameOf(name).empty()) {
+    return same->second;
+  }
+  const std::string group = PrefixName(name, kPrefixKeysMin);
+  const std::string small = SmallNameOf(group);
+  return small.empty() ? 0
+                       : CountIn(full.prefix_counts, group) + CountIn(full.prefix_counts, small);
 }
 
 bool LostShare(uint64_t before, uint64_t now, double share) {
@@ -100,10 +105,12 @@ std::string Suspicion(const Object& before, const Object& full, const SuspicionL
   for (const auto& [prefix, all] : before.prefix_counts) {
     const std::optional<std::string_view> resource = ResourceOfPrefix(prefix);
     if (prefix == kUncountedPrefixes || IsAmong(kExpiringResources, resource)) continue;
+    // Format 2 stored a prefix that is not text with replacement characters.
+    if (NamesSmallPrefixes(prefix) || prefix.find("\uFFFD") != std::string::npos) continue;
     // Such a prefix raises no alarm, but says where the keys went.
     if (!most && resource.has_value() && !IsAmong(kLastingResources, resource)) continue;
     const uint64_t count = all - std::min(all, CountIn(before.leased_counts, prefix));
-    const uint64_t now = CountIn(full.prefix_counts, prefix);
+    const uint64_t now = KeysNamed(full, prefix);
     // Which prefixes are counted apart differs from one snapshot to the next.
     if (now == 0 && CountIn(full.prefix_counts, kUncountedPrefixes) >= limits.vanished_keys_min) {
       continue;

@@ -49,11 +49,15 @@ SuspicionCause ParseSuspicion(std::string_view stored) {
     return other == "the" || other.empty() ? cause::Dispute{}
                                            : DisputeWithSnapshot(stored, other, 0);
   }
-  const std::string_view other =
-      stored.starts_with("revision ") ? WordAfter(stored, " is not what ") : std::string_view();
+  // Without a revision at which they still agreed, it is not known since when they differ.
+  const bool dated = stored.starts_with("revision ");
+  const std::string_view other = dated || stored.starts_with("the state at revision ")
+                                     ? WordAfter(stored, " is not what ")
+                                     : std::string_view();
   if (other.empty()) return cause::Unknown{};
   if (other == "the") return cause::Dispute{.with_archive = true};
-  return DisputeWithSnapshot(stored, other, NumberIn<int64_t>(WordAfter(stored, "revision "), 10));
+  return DisputeWithSnapshot(stored, other,
+                             dated ? NumberIn<int64_t>(WordAfter(stored, "revision "), 10) : 0);
 }
 
 }  // namespace catalog

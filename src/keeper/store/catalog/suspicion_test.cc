@@ -1,6 +1,7 @@
 #include "catalog/suspicion.h"
 
 #include "base/testing.h"
+#include "catalog/prefixes.h"
 #include "catalog/test_inventory.h"
 
 namespace catalog {
@@ -115,6 +116,23 @@ TEST(Suspicion, NamesAFewPrefixesAndCountsTheRest) {
   const std::string reason = Suspicion(With(10, counts), With(20, {}));
   EXPECT_THAT(reason, AllOf(HasSubstr("in all: 180"), HasSubstr("p3/"), Not(HasSubstr("p4/")),
                             HasSubstr("and 5 more")));
+}
+
+TEST(Suspicion, APrefixThatIsNotNamedIsStillMissed) {
+  constexpr char kPrefix[] = "/sessions/token/";
+  const auto with = [&](int64_t revision, uint64_t keys) {
+    std::map<std::string, uint64_t> counts = {{"/registry/pods/", 500}};
+    if (keys > 0) counts[PrefixName(kPrefix, keys)] = keys;
+    return With(revision, counts);
+  };
+  EXPECT_EQ(Suspicion(with(10, 12), with(20, 9)), "");
+  EXPECT_EQ(Suspicion(with(10, 9), with(20, 0)), "");
+  EXPECT_THAT(Suspicion(with(10, 12), with(20, 0)),
+              testing::MatchesRegex(R"(\(prefix #..\): all 12 keys are gone)"));
+
+  const Object of_format_2 = With(10, {{"/registry/pods/", 500}, {kPrefix, 12}});
+  EXPECT_EQ(Suspicion(of_format_2, with(20, 12)), "");
+  EXPECT_NE(Suspicion(of_format_2, with(20, 0)), "");
 }
 
 }  // namespace

@@ -500,6 +500,7 @@ class Loader {
     catalog_.decisions = builder.Decisions();
     SortByBeginning(catalog_.beginnings, &builder.mutable_inventory().timelines);
     catalog_.inventory = builder.Take();
+    PutEmptyTwinsFirst(catalog_.beginnings, &catalog_.inventory);
     catalog::PutOutlivedTimelinesFirst(&catalog_.inventory);
     SortByTimeline(&catalog_.inventory);
     catalog_.revived = catalog::RevivePinned(&catalog_.inventory, [&](const catalog::Object& o) {

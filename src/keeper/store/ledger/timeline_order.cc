@@ -1,9 +1,18 @@
 #include "ledger/timeline_order.h"
 
 #include <algorithm>
+#include <chrono>
 #include <deque>
+#include <utility>
+
+#include "catalog/breaks.h"
 
 namespace ledger {
+namespace {
+
+constexpr Time kTwinsBeginWithin = std::chrono::minutes(1);
+
+}  // namespace
 
 std::map<catalog::Timeline, Time> BeginningTimes(
     const std::map<catalog::Timeline, Beginning>& beginnings) {
@@ -31,6 +40,24 @@ void SortByBeginning(const std::map<catalog::Timeline, Beginning>& beginnings,
   for (const catalog::Timeline& timeline : *timelines) began.emplace(timeline, Time::max());
   std::stable_sort(timelines->begin(), timelines->end(),
                    [&](const auto& a, const auto& b) { return began.at(a) < began.at(b); });
+}
+
+void PutEmptyTwinsFirst(const std::map<catalog::Timeline, Beginning>& beginnings,
+                        catalog::Inventory* inventory) {
+  std::vector<catalog::Timeline>& order = inventory->timelines;
+  for (size_t i = 1; i < order.size(); ++i) {
+    const auto own = beginnings.find(order[i]);
+    const auto before = beginnings.find(order[i - 1]);
+    if (own == beginnings.end() || before == beginnings.end()) continue;
+    const bool twins = own->second.blind && before->second.blind &&
+                       order[i].cluster_id == order[i - 1].cluster_id &&
+                       own->second.at - before->second.at < kTwinsBeginWithin;
+    const auto has_snapshot = [&](const catalog::Timeline& timeline) {
+      return catalog::NewestSnapshot(*inventory, timeline) != nullptr;
+    };
+    if (twins && !has_snapshot(order[i]) && has_snapshot(order[i - 1]))
+      std::swap(order[i - 1], order[i]);
+  }
 }
 
 void SortByTimeline(catalog::Inventory* inventory) {

@@ -19,4 +19,9 @@ void SortByBeginning(const std::map<catalog::Timeline, Beginning>& beginnings,
 // Puts the objects into the order of their timelines.
 void SortByTimeline(catalog::Inventory* inventory);
 
+// Keepers that start together cannot see each other's timelines. Such a one is no break in history,
+// so it does not become the current one before it has a snapshot, by which it is judged.
+void PutEmptyTwinsFirst(const std::map<catalog::Timeline, Beginning>& beginnings,
+                        catalog::Inventory* inventory);
+
 }  // namespace ledger

@@ -89,6 +89,8 @@ catalog::Object ImportedObject(const ledger::Place& place, const capture::Examin
   object.first_seen = object.last_seen = {.from = taken_at, .to = taken_at};
   object.storage_version = examined.storage_version;
   object.keeper_version = ENGRAM_VERSION;
+  object.state = examined.states.At(object.last_revision);
+  object.rights = examined.rights;
   object.key_count = examined.key_count;
   object.prefix_counts = examined.prefix_counts;
   object.encryptions = examined.encryptions;

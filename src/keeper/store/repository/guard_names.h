@@ -5,7 +5,6 @@
 
 namespace repository {
 
-inline constexpr std::string_view kRowsName = "rows";
 inline constexpr std::string_view kScratchName = "scratch";
 inline constexpr std::string_view kSpoolName = "spool";
 inline constexpr std::string_view kContainerName = "container";

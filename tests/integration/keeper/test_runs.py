@@ -1,0 +1,229 @@
+"""The writing side of the digest: what a run records, and the breaks in history that it finds."""
+import base64
+import ctypes
+import hashlib
+import json
+import shutil
+import time
+from collections.abc import Callable
+from pathlib import Path
+from typing import Any
+
+import pytest
+import rig
+from rig import Keeper, b64, wait_for
+from test_blind_keepers import exported_keys
+from test_compacted_position import SERVERS, rig_of
+
+NewRig = Callable[..., Any]
+
+
+class Hash128(ctypes.Structure):
+    _fields_ = [("low", ctypes.c_uint64), ("high", ctypes.c_uint64)]
+
+
+def varint(number: int) -> bytes:
+    return bytes([number]) if number < 128 else bytes([number & 127 | 128]) + varint(number >> 7)
+
+
+def digest_of(client: Any, revision: int) -> str:
+    """As docs/keeper/formats.md defines it."""
+    xxh3 = ctypes.CDLL("libxxhash.so.0").XXH3_128bits
+    xxh3.restype = Hash128
+    total = 0
+    for key, (value, *numbers, lease) in client.state(revision)[1].items():
+        data = base64.b64decode(value)
+        row = b"\x0a" + varint(len(key.encode())) + key.encode()
+        row += b"".join(bytes([tag]) + varint(number) for tag, number in zip((0x10, 0x18, 0x20), numbers, strict=True))
+        row += (b"\x2a" + varint(len(data)) + data if data else b"") + (b"\x30" + varint(lease) if lease else b"")
+        hashed = xxh3(row, ctypes.c_size_t(len(row)))
+        total += hashed.high << 64 | hashed.low
+    return hashlib.sha256(revision.to_bytes(8, "big") + (total % 2**128).to_bytes(16, "big")).hexdigest()[:16]
+
+
+def manifests(keeper: Keeper, kind: str) -> list[dict[str, Any]]:
+    described = [json.loads(path.read_text().split("\n")[0])["object"] for path in keeper.store().rglob("*.manifest")]
+    return sorted((o for o in described if o["kind"] == kind), key=lambda o: int(o["last_revision"]))
+
+
+def put_all(client: Any, keys: list[str]) -> int:
+    return int(rig.revision_of(client.call("/v3/kv/txn", {"success": [{"request_put": {"key": b64(key), "value": b64("v")}} for key in keys]})))
+
+
+def joining(r: Any, name: str, **options: Any) -> Any:
+    other = r.another_keeper(name, **options)
+    other.configure(stores=r.keeper.stores, sign=r.keeper.sign, recipients=r.keeper.recipients, identity=r.keeper.identity)
+    return other
+
+
+def copy_disk(r: Any) -> Path:
+    r.member.kill()
+    image = Path(shutil.copytree(r.member.data_dir, r.folder / "image"))
+    r.member.start()
+    r.client = r.member.client()
+    return image
+
+
+@pytest.mark.parametrize("server", SERVERS)
+def test_snapshots_and_segments_have_the_digest_of_the_member(new_rig: NewRig, server: str) -> None:
+    r = rig_of(new_rig, server)
+    client = r.member.client()
+    for batch in range(4):  # several pages
+        put_all(client, [f"/key/{batch}/{i}" for i in range(100)])
+    r.keeper.start()
+    for run in range(2):
+        client.put("/key/0/1", "", client.grant(600))
+        client.put("/key/0/2", str(run))
+        r.keeper.archived(client.delete(f"/key/{run + 1}/", f"/key/{run + 1}0"))
+        r.keeper.archived(client.put("/last", str(run)))
+        r.keeper.stop()
+        r.keeper.start()
+
+    segments = manifests(r.keeper, "segment")
+    assert len({segment["run"] for segment in segments}) == 2
+    proven = [o for o in manifests(r.keeper, "full") + segments if "state" in o]
+    assert segments[-1] in proven and len(manifests(r.keeper, "full")) == 1
+    for o in proven:
+        assert o["state"] == digest_of(client, o["last_revision"]), o
+    assert segments[-1]["state_before"] == digest_of(client, segments[-1]["first_revision"] - 1)
+
+
+def test_a_lease_keeps_its_time_to_live_if_the_member_dies_before_the_segment_closes(new_rig: NewRig) -> None:
+    r = new_rig("engram", segment=30)
+    r.keeper.start().stored()
+    lease = r.client.grant(10)
+    revision = r.client.put("/lock", "held", lease)
+    written = time.time()
+    wait_for("the keeper to ask", lambda: time.time() > written + 1)
+    r.member.kill()
+    r.keeper.archived(revision)
+    restored = r.on(r.keeper.restore("latest", "restored")[0]).client()
+    assert restored.call("/v3/lease/timetolive", {"ID": str(lease)})["grantedTTL"] == "10"
+
+
+def test_only_the_prefixes_of_kubernetes_are_stored_in_the_clear(new_rig: NewRig) -> None:
+    r = new_rig("engram")
+    put_all(r.client, [f"/registry/pods/{i}" for i in range(40)] + [f"/sessions/SECRET/{i}" for i in range(12)] + ["SECRET/user"])
+    r.keeper.ok("backup")
+    r.client.delete("/sessions/", "/sessions0")
+    assert "all 12 keys are gone" in r.keeper.fails(rig.UNPROVEN, "backup").err
+    stored = b"".join(path.read_bytes() for path in r.keeper.objects())
+    assert b"/registry/pods/" in stored and b"SECRET" not in stored and b"sessions" not in stored
+
+
+def test_keys_that_are_not_text_raise_no_alarm(new_rig: NewRig) -> None:
+    r = new_rig("engram")
+    for i in range(10):
+        r.client.call("/v3/kv/put", {"key": base64.b64encode(b"\xfd/%d" % i).decode()})
+    for _ in range(2):
+        assert not r.keeper.json("backup")["suspect"]
+
+
+@pytest.mark.parametrize("keeper_b", ["was down", "lost its state", "runs backup"])
+def test_a_reverted_disk_is_a_break_for_a_keeper_that_did_not_archive_what_it_lost(new_rig: NewRig, keeper_b: str) -> None:
+    r = new_rig("engram")
+    a, b = r.keeper, joining(r, "b")
+    a.start().archived(r.client.put("shared", "v"))
+    b.start().stored()
+    b.stop()
+    image = copy_disk(r)
+    for _ in range(10):
+        lost = r.client.put("lost", "v")
+    a.archived(lost)
+    a.stop()
+    first = a.living()["timeline"]
+
+    r.member.wipe()
+    shutil.copytree(image, r.member.data_dir)
+    client = r.member.start().client()
+    for _ in range(40):
+        newest = client.put("new", "v")
+    if keeper_b == "lost its state":
+        shutil.rmtree(b.state_dir)
+    if keeper_b == "runs backup":
+        b.fails(rig.UNPROVEN, "backup")
+    else:
+        b.start()
+    wait_for("a new timeline", lambda: (living := b.living())["timeline"] != first and living["windows"])
+    [status] = b.json("status")
+    assert status["suspect"] and status["last_good"]["revision"] == lost, status
+    assert exported_keys(b, "--timeline", first, "--at", str(lost))[0] == {"shared", "lost"}
+    assert exported_keys(b, "--timeline", b.living()["timeline"], "--at", str(newest))[0] == {"shared", "new"}
+
+
+def test_production_does_not_join_the_timeline_of_an_old_image_of_itself(new_rig: NewRig) -> None:
+    r = new_rig("engram")
+    r.keeper.start().archived(r.client.put("shared", "v"))
+    image = copy_disk(r)
+    for _ in range(20):
+        newest = r.client.put("production", "v")
+    r.keeper.archived(newest)
+    own = r.keeper.living()["timeline"]
+
+    clone = rig.Member("engram", image)
+    r.members.append(clone)
+    tester = joining(r, "tester")
+    tester.configure(endpoints=[clone.start().url])
+    clone.client().put("test", "v")
+    tester.fails(rig.UNPROVEN, "backup")
+    tester.ok("accept")
+    clone.kill()
+
+    wait_for("production to be the current timeline again", lambda: r.keeper.living()["timeline"] == own, seconds=60)
+    r.keeper.archived(r.client.put("later", "v"))
+    assert exported_keys(r.keeper)[0] == {"shared", "production", "later"}
+
+
+def test_a_member_that_was_forced_out_of_its_cluster_is_a_split(kept_etcd: Callable[..., Any]) -> None:
+    cluster, keeper = kept_etcd(3)
+    leader, forced = cluster.nodes[0], cluster.nodes[2]
+    leader.put("/before", "v")
+    assert forced.get("/before")["kvs"]
+    keeper.ok("backup")
+    forced.stop()
+    cluster.isolate(forced)
+    forced.args = [*forced.args, "--force-new-cluster"]
+    forced.start()
+    forced.put("/only-here", "v")
+    risks = " ".join(keeper.json("status")[0]["risks"])
+    assert "the cluster is split" in risks and "delete its data" not in risks
+
+
+@pytest.mark.parametrize("kind", ["engram", pytest.param("etcd", marks=pytest.mark.slow)])
+def test_a_change_of_users_is_noted_in_the_next_segment_and_takes_a_snapshot(new_rig: NewRig, kind: str) -> None:
+    r = new_rig(kind)
+    r.client.call("/v3/auth/user/add", {"name": "bob", "options": {"no_password": True}})
+    r.keeper.start().archived(r.client.put("before", "v"))
+    r.keeper.archived(r.client.put("before", "w"))
+    [base] = manifests(r.keeper, "full")
+    assert manifests(r.keeper, "segment")[-1]["rights"] == base["rights"]
+
+    r.client.call("/v3/auth/user/delete", {"name": "bob"})
+    r.keeper.archived(r.client.put("after", "v"))
+    changed = manifests(r.keeper, "segment")[-1]["rights"]
+    assert changed > base["rights"]
+    wait_for("a snapshot", lambda: manifests(r.keeper, "full")[-1]["rights"] == changed)
+
+
+@pytest.mark.slow
+def test_a_downgrade_takes_a_snapshot(new_rig: NewRig) -> None:
+    r = new_rig("etcd")
+    r.keeper.start().archived(r.client.put("a", "v"))
+    r.client.call("/v3/maintenance/downgrade", {"action": "ENABLE", "version": "3.6"})
+    wait_for("a snapshot for 3.6", lambda: any(o["storage_version"] == "3.6.0" for o in manifests(r.keeper, "full")), seconds=60)
+
+
+def test_a_daemon_that_starts_while_its_only_store_is_away_spools(new_rig: NewRig) -> None:
+    r = new_rig("engram")
+    r.keeper.start().archived(r.client.put("a", "v"))
+    r.keeper.stop()
+    away = r.keeper.store().rename(r.folder / "away")
+    r.keeper.start(wait=False)
+    spooled = r.client.put("b", "v")
+    wait_for("the archive", lambda: r.keeper.metric("archived_revision") == spooled)
+    r.client.compact(r.client.put("b", "w"))
+    away.rename(r.keeper.store())
+    r.keeper.archived(r.client.put("c", "v"))
+    r.keeper.ok("backup")
+    assert not r.keeper.living()["holes"]
+    assert exported_keys(r.keeper, "--at", str(spooled))[0] == {"a", "b"}
