@@ -28,9 +28,9 @@ def test_a_wrong_old_value_is_found_although_the_cluster_compacts_between_snapsh
     keeper.ok("backup")
 
     client.compact(client.put("/new", "1"))
-    keeper.configure(endpoints=[wrong.url])
+    keeper.configure(endpoints=[wrong.url, right.url])
     backup = keeper.fails(UNPROVEN, "backup", "-o", "json").json
-    assert "revision 2 is not what" in backup["suspect"] and not backup["proven"], backup
+    assert "is not what member" in backup["suspect"] and not backup["proven"], backup
     keeper.fails(UNPROVEN, "export")
 
 

@@ -1,5 +1,6 @@
 #include "faults.h"
 
+#include <algorithm>
 #include <array>
 #include <iterator>
 #include <limits>
@@ -194,7 +195,22 @@ bool WipeCluster(Scene& s) {
 bool RestoreByOtherMeans(Scene& s) {
   ModelCluster& cluster = s.world.site.cluster;
   const int64_t revision = AnyOf(s, cluster.eras().back().revisions).first;
-  cluster.RestoreByOtherMeans(cluster.era(), revision, /*same_id=*/s.random.OneIn(2));
+  const bool same_id = s.random.OneIn(2);
+  const Replica old = cluster.committed();
+  // A keeper can tell such a cluster from the old one only by a revision that it has archived.
+  const auto knows_more = [&](const auto& keeper) {
+    if (keeper->daemon() == nullptr) return false;
+    const agent::AgentReport report = keeper->daemon()->report();
+    return report.state.error.empty() && report.state.archived_revision == old.revision &&
+           report.state.last_full_revision > 0;
+  };
+  const bool outgrows = same_id && revision < old.revision && cluster.HasQuorum() &&
+                        std::ranges::all_of(s.world.keepers, knows_more);
+  cluster.RestoreByOtherMeans(cluster.era(), revision, same_id);
+  if (!outgrows) return true;
+  s.checker.Probe("restored clusters that outgrow the old one");
+  cluster.Outgrow(old);
+  for (int i = 0; i < 3; ++i) s.world.Tick(seconds(1));  // `status` itself reads no keys
   return true;
 }
 

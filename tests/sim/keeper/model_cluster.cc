@@ -21,8 +21,7 @@ namespace {
 
 // Too few for a deletion to look like a loss of most keys.
 constexpr uint64_t kKeyCount = 8;
-// A new cluster whose raft index has outgrown the old one's can pass for it (a documented limit).
-// The model leaves that case out: each era's indexes lie below those of the one before.
+// Each era's indexes begin below those of the one before, until Outgrow().
 constexpr uint64_t kFirstRaftIndex = 1'000'000'000'000;
 constexpr uint64_t kRaftIndexesOfEra = 1'000'000'000;
 
@@ -190,6 +189,11 @@ void ModelCluster::RestoreByKeeper(size_t era, int64_t revision, uint64_t cluste
                                    int64_t bump_to, const std::string& mark) {
   BeginEra({.cluster_id = cluster_id, .restore_mark = mark},
            eras_.at(era).revisions.at(revision).keys, bump_to);
+}
+
+void ModelCluster::Outgrow(const Replica& old) {
+  committed_.raft_index = old.raft_index;
+  while (committed_.revision <= old.revision) Write();
 }
 
 void ModelCluster::Write() {

@@ -140,6 +140,8 @@ class ModelCluster {
   void RestoreByOtherMeans(size_t era, int64_t revision, bool same_id);
   void RestoreByKeeper(size_t era, int64_t revision, uint64_t cluster_id, int64_t bump_to,
                        const std::string& mark);
+  // Takes writes until its revision and its raft index are above those of an earlier era.
+  void Outgrow(const Replica& old);
 
   bool HasQuorum() const { return Leader().has_value(); }
   std::optional<size_t> Leader() const;

@@ -39,6 +39,20 @@ bool IsOfCluster(const capture::MemberState& source, const capture::HistoryMark&
          capture::HasMajorityOf(after.members, source.members);
 }
 
+// What another endpoint has at the snapshot's revision.
+absl::StatusOr<Delivery> ReadAnotherMember(capture::Cluster& cluster, const capture::Full& full) {
+  const std::vector<capture::MemberState> members = cluster.SurveyQuorum(kMemberTimeout);
+  const auto other = std::ranges::find_if(members, [&](const capture::MemberState& one) {
+    return one.quorum.ok() && one.member_id != full.member.member_id;
+  });
+  if (other == members.end()) return absl::UnavailableError("no other endpoint has a quorum");
+  const int64_t revision = full.examination.bounds.revision;
+  ASSIGN_OR_RETURN(const auto client, cluster.ClientOf(other->endpoint, kMemberTimeout));
+  ASSIGN_OR_RETURN(const events::StateDigest state, capture::ReadState(*client, revision));
+  return Delivery{
+      fmt::format("member {:x}", other->member_id), other->member_id, {revision, {state}}};
+}
+
 }  // namespace
 
 SnapshotJob::SnapshotJob(const Context& context, TimelineTracker& tracker, TimelineWriters& writers,
@@ -286,13 +300,23 @@ catalog::Object SnapshotJob::Describe(const ActiveTimeline& timeline,
 bool SnapshotJob::Prove(const ActiveTimeline& timeline, const capture::Full& full,
                         const std::optional<catalog::Object>& previous,
                         catalog::Object* object) const {
-  return JudgeSnapshot(full,
-                       {.previous = previous,
-                        .deliveries = timeline.Deliveries(previous),
-                        .history_break = timeline.state().history_break,
-                        .suspect_share = context_.cluster.suspect_share,
-                        .now = context_.env.clock.Wall()},
-                       object);
+  SnapshotEvidence evidence{.previous = previous,
+                            .deliveries = timeline.Deliveries(previous),
+                            .history_break = timeline.state().history_break,
+                            .suspect_share = context_.cluster.suspect_share,
+                            .now = context_.env.clock.Wall()};
+  // Without an archive, nothing else reaches across a compaction.
+  if (!context_.cluster.policy.archive() && !context_.cluster.hashkv_by_rpc &&
+      full.origin.voters > 1 && previous.has_value() &&
+      previous->last_revision < object->compact_revision) {
+    if (absl::StatusOr<Delivery> other = ReadAnotherMember(tracker_.cluster(), full); other.ok()) {
+      evidence.deliveries.push_back(*std::move(other));
+    } else {
+      LOG_INFO("the snapshot is not compared with another member",
+               {"cluster", context_.cluster.name}, {"why", other.status()});
+    }
+  }
+  return JudgeSnapshot(full, evidence, object);
 }
 
 absl::Status SnapshotJob::ProveByRpc(const capture::Full& full, catalog::Object* object) const {
