@@ -22,6 +22,16 @@ std::vector<int64_t> FromTo(int64_t first, int64_t last) {
   return all;
 }
 
+TEST_F(ClusterTest, AV2RequestOfEtcd35HasNoEffect) {
+  Start();
+  const int64_t revision = Put(Leader(), "k");
+  Result result;
+  Leader().member->Propose(RequestKind::kLegacyV2, "PUT", Into(&result));
+  EXPECT_OK(Await(result).status);
+  EXPECT_EQ(Put(Follower(), "k"), revision + 1);
+  ExpectEqual();
+}
+
 TEST_F(ClusterTest, R08_ATransactionThatReadsWhatIsCompactedFailsOnAllMembers) {
   Start();
   const int64_t revision = PutMany(*nodes_[0], 5);

@@ -51,7 +51,8 @@ bool DecodeRequest(std::string_view bytes, RequestView* out) {
         if (h.field() == 3 && h.Expect(Type::kVarint)) out->auth_revision = h.varint();
       }
       if (!h.ok()) return false;
-    } else if (r.type() == Type::kBytes) {
+    } else if (r.type() == Type::kBytes && out->kind != RequestKind::kLegacyV2) {
+      // The later fields of a v2 request have the numbers of a put, a txn and others.
       out->field = r.field();
       out->kind = static_cast<RequestKind>(r.field());
       out->message = r.bytes();

@@ -14,6 +14,7 @@ namespace member {
 // Field numbers of InternalRaftRequest (proto/internal.proto).
 enum class RequestKind : uint32_t {
   kNone = 0,
+  kLegacyV2 = 2,  // etcd 3.5 wrote these instead of an InternalRaftRequest
   kRange = 3,
   kPut = 4,
   kDeleteRange = 5,

@@ -1,6 +1,7 @@
 #include "member/request.h"
 
 #include "base/testing.h"
+#include "base/wire.h"
 #include "proto/internal.pb.h"
 
 namespace member {
@@ -30,6 +31,20 @@ TEST(Request, FieldsAboveTheHeaderFollowIt) {
   EXPECT_EQ(EncodeRequest(RequestKind::kClusterVersionSet,
                           whole.cluster_version_set().SerializeAsString(), 3),
             whole.SerializeAsString());
+}
+
+TEST(Request, TheFieldsOfAV2RequestAreNotTakenForAV3Request) {
+  std::string bytes;
+  base::wire::AppendUint(&bytes, 1, 9);
+  base::wire::AppendBytes(&bytes, 2, "PUT");
+  base::wire::AppendBytes(&bytes, 3, "/0/version");
+  base::wire::AppendBytes(&bytes, 4, "3.5.0");
+  base::wire::AppendUint(&bytes, 5, 0);
+  base::wire::AppendBytes(&bytes, 6, "");
+  RequestView view;
+  ASSERT_TRUE(DecodeRequest(bytes, &view));
+  EXPECT_EQ(view.kind, RequestKind::kLegacyV2);
+  EXPECT_EQ(view.id, 9u);
 }
 
 TEST(Request, DecodesWhatItEncodes) {

@@ -138,7 +138,8 @@ ApplyResult Dispatch(const ApplyContext& c) {
       return ApplyClusterMemberAttrSetRequest(c);
     case RequestKind::kDowngradeInfoSet:
       return ApplyDowngradeInfoSetRequest(c);
-    case RequestKind::kRange:  // etcd has proposed none since 3.4, and it changes nothing
+    case RequestKind::kLegacyV2:  // dropped, as by etcd 3.7.4: members publish themselves again
+    case RequestKind::kRange:     // etcd has proposed none since 3.4, and it changes nothing
     case RequestKind::kDowngradeVersionTest:
       return {.revision = c.state.store().current_revision()};
     default:
