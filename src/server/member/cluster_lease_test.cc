@@ -66,6 +66,18 @@ TEST_F(ClusterLeaseTest, AnEarlyElectionAddsTheWaitThatItSkipped) {
   EXPECT_LT(clock_.now, promised + std::chrono::seconds(2));
 }
 
+// Each split vote would take a second or two from the clients' TTL.
+TEST_F(ClusterLeaseTest, DistantMembersThatCampaignTogetherDoNotSplitTheVote) {
+  Start();
+  Node& old = Leader();
+  network_.set_delay_steps(4);  // 100 ms each way
+  Pass(std::chrono::seconds(1));
+  const uint64_t term = old.member->term();
+  network_.Part({old.member->id()});
+  network_.ReportDown(old.member->id());
+  EXPECT_EQ(Successor(old).member->term(), term + 1);
+}
+
 TEST_F(ClusterLeaseTest, ALeaseThatWasRevokedThroughAFollowerIsNotRenewed) {
   Start();
   Node& leader = Leader();

@@ -102,6 +102,9 @@ void RaftLoop::Step(raft::Message message, base::Duration arrived) {
     case raft::MessageType::kApp:
       if (!message.entries.empty() && IsMemoryFull()) return;  // the leader sends them again
       break;
+    case raft::MessageType::kPreVote:
+      if (IsRivalThatYields(message)) return;
+      break;
     case raft::MessageType::kHeartbeat:
       if (message.term >= node_->term()) fitness_.OnLeaderHeard(Now());
       break;
@@ -116,6 +119,14 @@ void RaftLoop::Step(raft::Message message, base::Duration arrived) {
   }
   router_.Observe(message, Now());
   StepNode(std::move(message));
+}
+
+// Two members whose requests for pre-votes cross would grant both, split the vote and wait another
+// election timeout. So the lower id keeps silent, but only at first: it may be unable to win.
+bool RaftLoop::IsRivalThatYields(const raft::Message& message) const {
+  return node_->role() == raft::Role::kPreCandidate && message.from > parts_.id &&
+         message.term == node_->term() + 1 && message.index == node_->last_index() &&
+         Now() - role_since_ < parts_.options.election_timeout() / 2;
 }
 
 // Entries stay in memory until they are written and applied, and then until a snapshot covers them.
@@ -270,6 +281,7 @@ void RaftLoop::ProcessReady() {
 
 void RaftLoop::Dispatch(raft::Ready ready) {
   if (ready.soft_state) {
+    role_since_ = Now();
     PublishStatus();
     listener_->OnSoftState(*ready.soft_state);
     parts_.observer.OnSoftState(ready.soft_state->lead, ready.soft_state->role, node_->term());

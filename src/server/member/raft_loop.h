@@ -105,6 +105,7 @@ class RaftLoop {
   void OnWritten(LogAppend append, std::optional<base::Duration> sync_took);
   void StepOwn(raft::Message response);
   void TakeProposals();
+  bool IsRivalThatYields(const raft::Message& message) const;
   bool IsMemoryFull() const;
   bool IsOutOfQuorum() const;
   bool MayAddToWrites(const raft::Message& message) const;
@@ -123,6 +124,7 @@ class RaftLoop {
   FitnessMonitor fitness_;
 
   base::Duration next_tick_{};
+  base::Duration role_since_{};
   bool round_scheduled_ = false;
   bool recheck_scheduled_ = false;
   bool wal_is_slow_ = false;
