@@ -54,7 +54,6 @@ extern "C" int LLVMFuzzerTestOneInput(const uint8_t* data, size_t size) {
   });
   net::Http2Options options;
   options.control_frames_burst_max = 100;
-  options.resets_burst_max = 10;
   options.header_list_bytes_max = 10000;
   options.header_fields_max = 50;
   net::FakeHost host;

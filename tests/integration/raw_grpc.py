@@ -65,10 +65,10 @@ def exchange(server, frames, streams):
             payload = incoming.read(int.from_bytes(head[:3], "big"))
             kind, ends_stream, stream = head[3], head[4] & END_STREAM, int.from_bytes(head[5:], "big")
             if kind == DATA:
-                received[stream] += payload
+                received[stream] = received.get(stream, b"") + payload
             if kind == RST_STREAM or (kind == HEADERS and ends_stream):
                 unfinished.discard(stream)
-    return list(received.values())
+    return [received[stream] for stream in streams]
 
 
 def successes(server, method, message, count=1):

@@ -8,8 +8,9 @@ bool TaskQueue::Post(Task task) {
   {
     const MutexLock lock(mutex_);
     if (stopping_ || queue_.size() >= queue_max_) return false;
-    queue_.push_back(std::move(task));
-    while (std::ssize(threads_) < thread_count_) threads_.emplace_back([this] { Work(); });
+    queue_.push_back({.since = SystemClock().Monotonic(), .task = std::move(task)});
+    while (std::ssize(threads_) < thread_count_)
+      threads_.emplace_back([this, odd = threads_.size() % 2 == 1] { Work(odd); });
   }
   wake_.notify_one();
   return true;
@@ -27,7 +28,7 @@ void TaskQueue::Stop() {
 }
 
 void TaskQueue::Abandon() {
-  std::deque<Task> dropped;  // destroyed without the lock
+  std::deque<Queued> dropped;  // destroyed without the lock
   {
     const MutexLock lock(mutex_);
     stopping_ = true;
@@ -37,15 +38,20 @@ void TaskQueue::Abandon() {
   Stop();
 }
 
-void TaskQueue::Work() {
+void TaskQueue::Work(bool relieves_backlog) {
   while (true) {
     Task task;
     {
       const MutexLock lock(mutex_);
       while (!stopping_ && queue_.empty()) wake_.wait(mutex_);
       if (queue_.empty()) return;
-      task = std::move(queue_.front());
-      queue_.pop_front();
+      if (relieves_backlog && SystemClock().Monotonic() - queue_.front().since >= kBacklogAge) {
+        task = std::move(queue_.back().task);
+        queue_.pop_back();
+      } else {
+        task = std::move(queue_.front().task);
+        queue_.pop_front();
+      }
     }
     task();
   }

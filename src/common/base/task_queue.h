@@ -1,4 +1,7 @@
 // Threads that run tasks in the order of a bounded queue. They start with the first task.
+//
+// While the queue is backlogged, every second thread takes the newest task instead. Otherwise each
+// task would begin just as its client gives up and asks again, and none would ever be served.
 // Thread-safe.
 #pragma once
 
@@ -9,6 +12,7 @@
 #include <vector>
 
 #include "absl/functional/any_invocable.h"
+#include "base/clock.h"
 #include "base/mutex.h"
 
 namespace base {
@@ -16,6 +20,8 @@ namespace base {
 class TaskQueue {
  public:
   using Task = absl::AnyInvocable<void()>;
+  // The queue is backlogged if its oldest task has waited this long.
+  static constexpr Duration kBacklogAge = std::chrono::milliseconds(100);
 
   TaskQueue(int threads, size_t queue_max) : thread_count_(threads), queue_max_(queue_max) {}
   ~TaskQueue() { Stop(); }
@@ -28,13 +34,18 @@ class TaskQueue {
   void Abandon();
 
  private:
-  void Work();
+  struct Queued {
+    Duration since{};
+    Task task;
+  };
+
+  void Work(bool relieves_backlog);
 
   const int thread_count_;
   const size_t queue_max_;
   Mutex mutex_;
   std::condition_variable_any wake_;
-  std::deque<Task> queue_ ABSL_GUARDED_BY(mutex_);
+  std::deque<Queued> queue_ ABSL_GUARDED_BY(mutex_);
   bool stopping_ ABSL_GUARDED_BY(mutex_) = false;
   std::vector<std::thread> threads_ ABSL_GUARDED_BY(mutex_);
 };

@@ -1,6 +1,8 @@
 #include "base/task_queue.h"
 
+#include <atomic>
 #include <future>
+#include <latch>
 #include <memory>
 
 #include "base/testing.h"
@@ -22,6 +24,32 @@ TEST(TaskQueue, IsBoundedAndRunsWhatIsQueuedInOrderBeforeItStops) {
   queue.Stop();
   EXPECT_THAT(ran, testing::ElementsAre(0, 1));
   EXPECT_FALSE(queue.Post([] {}));
+}
+
+TEST(TaskQueue, ABacklogIsServedFromBothEnds) {
+  std::latch entered(2), released(1), both_began(2);
+  std::vector<int> turns(10);
+  std::atomic<int> next_turn = 0;
+  TaskQueue queue(2, 12);
+  for (int i = 0; i < 2; ++i) {
+    ASSERT_TRUE(queue.Post([&] {
+      entered.count_down();
+      released.wait();
+    }));
+  }
+  entered.wait();
+  for (int& turn : turns) {
+    ASSERT_TRUE(queue.Post([&] {
+      turn = next_turn++;
+      if (turn < 2) both_began.arrive_and_wait();
+    }));
+  }
+
+  std::this_thread::sleep_for(TaskQueue::kBacklogAge);
+  released.count_down();
+  queue.Stop();
+  EXPECT_LT(turns.front(), 2);
+  EXPECT_LT(turns.back(), 2);
 }
 
 TEST(TaskQueue, AbandonDestroysWhatHasNotBegun) {

@@ -59,7 +59,7 @@ const char* Http2Guard::OnFrame(base::Duration now) {
     control_tokens_ = options_.control_frames_burst_max;
     return nullptr;
   }
-  if (type == kRstStream) return nullptr;  // judged by what was reset, see OnUnansweredReset
+  if (type == kRstStream) return nullptr;  // clients cancel all their calls during a pause
   if (control_tokens_ == 0) Refill(now);
   if (control_tokens_ == 0) return "too many control frames";
   --control_tokens_;
@@ -70,20 +70,9 @@ void Http2Guard::Refill(base::Duration now) {
   const double seconds = std::chrono::duration<double>(now - refilled_at_).count();
   if (seconds < 0.01) return;
   refilled_at_ = now;
-  const auto gain = [&](uint32_t per_second, uint64_t have, uint32_t max) {
-    const double more = std::min(seconds * per_second, static_cast<double>(max));
-    return std::min<uint64_t>(max, have + static_cast<uint64_t>(more));
-  };
-  control_tokens_ =
-      gain(options_.control_frames_per_second, control_tokens_, options_.control_frames_burst_max);
-  reset_tokens_ = gain(options_.resets_per_second, reset_tokens_, options_.resets_burst_max);
-}
-
-const char* Http2Guard::OnUnansweredReset(base::Duration now) {
-  if (reset_tokens_ == 0) Refill(now);
-  if (reset_tokens_ == 0) return "too many streams reset before their response";
-  --reset_tokens_;
-  return nullptr;
+  const uint32_t max = options_.control_frames_burst_max;
+  const double more = std::min<double>(seconds * options_.control_frames_per_second, max);
+  control_tokens_ = std::min<uint64_t>(max, control_tokens_ + static_cast<uint64_t>(more));
 }
 
 }  // namespace net

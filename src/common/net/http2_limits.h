@@ -26,10 +26,6 @@ struct Http2Options {
   OutputLimits output;
   // Streams beyond the announced bound (or beyond this, where none is announced) are refused.
   uint32_t open_streams_max = 1 << 20;
-  // Streams the client reset before they were answered. Refilled by time; requests that end well
-  // give theirs back.
-  uint32_t resets_burst_max = 10000;
-  uint32_t resets_per_second = 1000;
   // Frames that ask for nothing (SETTINGS, PING, PRIORITY, WINDOW_UPDATE, empty DATA, unknown
   // ones). Refilled by time, and in full whenever a request or data moves in either direction.
   uint32_t control_frames_burst_max = 10000;

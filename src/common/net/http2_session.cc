@@ -152,12 +152,12 @@ struct Http2Session::Callbacks {
     return 0;
   }
 
-  static int OnFrameSent(nghttp2_session* session, const nghttp2_frame* frame, void* user_data) {
+  static int OnFrameSent(nghttp2_session* session, const nghttp2_frame* frame,
+                         void* /*user_data*/) {
     if ((frame->hd.flags & NGHTTP2_FLAG_END_STREAM) == 0) return 0;
     if (frame->hd.type != NGHTTP2_HEADERS && frame->hd.type != NGHTTP2_DATA) return 0;
     Http2StreamImpl* stream = Stream(session, frame->hd.stream_id);
     if (stream == nullptr) return 0;
-    Self(user_data)->guard_.OnAnswered();
     if (!stream->remote_ended_) {
       // The answer is complete, so what the client still sends is in vain: it is told to stop.
       nghttp2_submit_rst_stream(session, NGHTTP2_FLAG_NONE, frame->hd.stream_id, NGHTTP2_NO_ERROR);
@@ -211,7 +211,7 @@ Http2Session::Http2Session(ProtocolHost& host, const Http2Options& options, Grpc
   // The head is checked here (OnHeader): nghttp2 refuses authorities such as the path of a unix
   // socket, which clients of unix listeners do send.
   nghttp2_option_set_no_http_messaging(option, 1);
-  // Http2Guard judges resets by whether they were answered; these bounds only stop what is absurd.
+  // A cancelled call costs less than one that is served; these bounds only stop what is absurd.
   nghttp2_option_set_stream_reset_rate_limit(option, 1000000, 100000);
   nghttp2_option_set_max_continuations(option, options.continuation_frames_max);
   nghttp2_option_set_max_outbound_ack(option, 10000);
@@ -375,7 +375,6 @@ void Http2Session::ReleaseStream(Http2StreamImpl* stream, uint32_t error_code) {
   CountQueued(-static_cast<int64_t>(std::exchange(stream->queued_bytes_, 0) +
                                     std::exchange(stream->queue_offset_, 0)));
   open_heads_bytes_ -= stream->header_bytes_;
-  const bool answered = stream->ended_;
   if (StreamConsumer* consumer = std::exchange(stream->consumer_, nullptr); consumer != nullptr) {
     consumer->OnStreamClosed(error_code);
   }
@@ -388,11 +387,6 @@ void Http2Session::ReleaseStream(Http2StreamImpl* stream, uint32_t error_code) {
     spare.push_back(std::move(owned));
   }
   if (closed_) return;
-  if (!answered && error_code != kHttp2NoError && !terminated_) {
-    if (const char* reason = guard_.OnUnansweredReset(last_activity_); reason != nullptr) {
-      Terminate(kHttp2EnhanceYourCalm, reason);
-    }
-  }
   if (draining_) host_.WantFlush();
 }
 

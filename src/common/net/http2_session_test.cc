@@ -631,13 +631,12 @@ TEST_F(Http2, RefusesNamesInUpperCase) {
   EXPECT_EQ(session_->open_streams(), 0U);
 }
 
-TEST_F(Http2, EndsRapidResets) {
-  options_.resets_burst_max = 100;
-  options_.resets_per_second = 1;
+TEST_F(Http2, KeepsAConnectionWhoseCallsAreAllCancelled) {
+  constexpr uint32_t kCalls = 12000;
   Make();
   RawPreface();
   std::string flood;
-  for (uint32_t i = 0; i < 300; ++i) {
+  for (uint32_t i = 0; i < kCalls; ++i) {
     flood += Frame(1, 4, 2 * i + 1,
                    SmallHead() + std::string("\x0f\x10\x10"
                                              "application/grpc",
@@ -646,9 +645,8 @@ TEST_F(Http2, EndsRapidResets) {
   }
   for (size_t at = 0; at < flood.size() && !client_->goaway; at += 1000)
     Raw(flood.substr(at, 1000));
-  EXPECT_TRUE(client_->goaway);
-  EXPECT_EQ(client_->goaway_code, kHttp2EnhanceYourCalm);
-  EXPECT_LT(grpc_.streams, 150);
+  EXPECT_FALSE(client_->goaway);
+  EXPECT_EQ(session_->open_streams(), 0U);
 }
 
 TEST_F(Http2, EndsFloodsOfFramesThatAskForNothing) {

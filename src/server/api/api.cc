@@ -20,7 +20,7 @@ namespace api {
 namespace {
 
 constexpr size_t kHelperQueueMax = 1024;
-// These are the ordinary lists of API servers, which all come at once when one starts.
+// Ordinary lists all come at once when an API server starts, or after a pause of the leader.
 constexpr size_t kPageHelperQueueMax = 1 << 16;
 constexpr size_t kPeerHelperQueueMax = 32;
 // The gRPC limit lies this much above the limit of a request.

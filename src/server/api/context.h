@@ -9,6 +9,7 @@
 #include <deque>
 #include <memory>
 #include <mutex>
+#include <optional>
 #include <string>
 #include <string_view>
 #include <thread>
@@ -108,7 +109,7 @@ struct Context {
   HelperPool& helpers;
   HelperPool& peer_helpers;  // clients must not delay a corruption check
   HelperPool& disk_helpers;  // for what waits for a commit of the db, which must not delay reads
-  HelperPool& page_helpers;  // for pages of lists from an uncached db, apart from long tasks
+  HelperPool& page_helpers;  // for reads of few keys, which must not wait for long tasks
   Answers& answers;
   std::shared_ptr<ByteBudget> answer_bytes;
   std::shared_ptr<ReadHooks> read_hooks;
@@ -133,7 +134,8 @@ bool Parse(std::string_view bytes, P* message) {
 }
 
 // Runs `work` on a helper and hands its result to `answer` on the call's loop, unless the call is
-// over by then. `answer` lives until it has run, so it is what keeps alive what `work` refers to.
+// over by then. Work whose client has given up is skipped. `answer` lives until it has run, so it
+// is what keeps alive what `work` refers to.
 template <typename Work, typename Answer>
 void OnHelper(HelperPool& helpers, rpc::CallPtr call, Work work, Answer answer) {
   WaitingCall waiting(call->request_bytes());
@@ -143,11 +145,12 @@ void OnHelper(HelperPool& helpers, rpc::CallPtr call, Work work, Answer answer) 
     return call->Finish(member::TooManyRequestsError());
   const bool posted = helpers.Post([call, counted = std::move(waiting), work = std::move(work),
                                     answer = std::move(answer)]() mutable {
-    auto result = work();
+    std::optional<decltype(work())> result;
+    if (!call->abandoned()) result.emplace(work());
     net::Loop& loop = call->loop();
     loop.Post(
         [call = std::move(call), result = std::move(result), answer = std::move(answer)]() mutable {
-          if (!call->done()) answer(call, std::move(result));
+          if (!call->done()) answer(call, *std::move(result));
         });
   });
   if (!posted) call->Finish(member::TooManyRequestsError());

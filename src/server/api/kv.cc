@@ -3,6 +3,7 @@
 #include <algorithm>
 #include <memory>
 #include <utility>
+#include <variant>
 
 #include "api/access.h"
 #include "api/audit.h"
@@ -24,6 +25,9 @@ namespace api {
 namespace {
 
 namespace pb = etcdserverpb;
+
+// A larger page is copied by a helper, so that it delays no other call of its loop.
+constexpr uint64_t kLoopPageBytesMax = 128 << 10;
 
 void AnswerRange(const Context& context, const rpc::CallPtr& call, const mvcc::RangeQuery& query) {
   const uint64_t auth_generation = context.member.auth().generation();
@@ -48,46 +52,86 @@ void AnswerRange(const Context& context, const rpc::CallPtr& call, const mvcc::R
   call->Respond(std::move(corrected));
 }
 
-// Whether a range may be long: such ones leave the loop to others and run on a helper.
-bool MayBeLong(const Context& context, const mvcc::RangeQuery& query) {
-  if (query.range_end.empty() || query.count_only) return false;
-  const auto inline_max = static_cast<int64_t>(context.options.inline_keys_max);
-  if (query.limit <= 0 || query.limit > inline_max) return true;
-  // Sorting and filtering read the whole interval, whatever the limit.
-  const bool reads_all = query.sort_order == mvcc::SortOrder::kDescend ||
-                         query.sort_target != mvcc::SortTarget::kKey ||
-                         query.min_mod_revision != 0 || query.max_mod_revision != 0 ||
-                         query.min_create_revision != 0 || query.max_create_revision != 0;
-  return reads_all && context.member.store().stats().live_keys > inline_max;
+// A range of few keys, whose values may be large all the same.
+void AnswerPage(const Context& context, const rpc::CallPtr& call, const mvcc::RangeQuery& query) {
+  const uint64_t auth_generation = context.member.auth().generation();
+  if (absl::Status status = CheckRead(context, *call, query.key, query.range_end); !status.ok())
+    return call->Finish(status);
+  auto cursor = mvcc::RangeCursor::Open(context.member.store(), query);
+  const absl::StatusOr<mvcc::RangeCursor::Size> size =
+      cursor.ok() ? (*cursor)->Plan() : cursor.status();
+  if (context.member.auth().generation() != auth_generation)
+    return AnswerPage(context, call, query);
+  if (!size.ok()) return call->Finish(size.status());
+  context.read_hooks->OnRead(query.key);
+  if (size->bytes > kLoopPageBytesMax)
+    return AnswerPlannedRange(context, context.page_helpers, call, *std::move(cursor), *size);
+
+  constexpr size_t kTailBytesMax = 16;
+  rpc::Message message = context.WithHeader((*cursor)->revision());
+  std::string* const out = message.bytes();
+  out->reserve(out->size() + size->bytes + kTailBytesMax);
+  if (const auto chunk = (*cursor)->Next(SIZE_MAX, UINT64_MAX, out); !chunk.ok())
+    return call->Finish(chunk.status());
+  member::AppendRangeTail({.count = size->count, .more = size->more}, out);
+  call->Respond(std::move(message));
 }
 
-bool ReadsMany(const mvcc::RangeQuery& query) {
-  return !query.range_end.empty() && !query.count_only && query.limit != 1;
+// Sorting and filtering read the whole interval, whatever the limit.
+bool ReadsWholeInterval(const mvcc::RangeQuery& query) {
+  return query.limit <= 0 || query.sort_order == mvcc::SortOrder::kDescend ||
+         query.sort_target != mvcc::SortTarget::kKey || query.min_mod_revision != 0 ||
+         query.max_mod_revision != 0 || query.min_create_revision != 0 ||
+         query.max_create_revision != 0;
 }
 
-// Null if the range is read on the loop.
-HelperPool* HelpersFor(const Context& context, const mvcc::RangeQuery& query) {
-  if (MayBeLong(context, query)) return &context.helpers;
-  if (ReadsMany(query) && base::ExceedsCache(context.member.backend().sizes().file_bytes))
-    return &context.page_helpers;
-  return nullptr;
+bool ReadsOneValue(const mvcc::RangeQuery& query) {
+  return query.range_end.empty() || query.count_only ||
+         (query.limit == 1 && !ReadsWholeInterval(query));
+}
+
+bool HasFewKeys(const Context& context, std::string_view key, std::string_view range_end) {
+  return range_end.empty() ||
+         context.member.store().HasFewKeys(key, range_end, context.options.inline_keys_max);
+}
+
+bool ReadsFewKeys(const Context& context, const mvcc::RangeQuery& query) {
+  const auto limit_max = static_cast<int64_t>(context.options.inline_keys_max);
+  return query.count_only || (!ReadsWholeInterval(query) && query.limit <= limit_max) ||
+         HasFewKeys(context, query.key, query.range_end);
+}
+
+HelperPool& HelpersFor(const Context& context, const mvcc::RangeQuery& query) {
+  return ReadsFewKeys(context, query) ? context.page_helpers : context.helpers;
+}
+
+// `query` is `request` decoded.
+void RouteRange(const Context& context, const rpc::CallPtr& call, const mvcc::RangeQuery& query,
+                std::string_view request) {
+  if (ReadsOneValue(query)) return AnswerRange(context, call, query);
+  if (!ReadsFewKeys(context, query))
+    return AnswerLongRange(context, context.helpers, call, std::string(request));
+  if (query.sort_target == mvcc::SortTarget::kValue ||
+      base::ExceedsCache(context.member.backend().sizes().file_bytes)) {
+    return AnswerLongRange(context, context.page_helpers, call, std::string(request));
+  }
+  if (query.keys_only) return AnswerRange(context, call, query);
+  AnswerPage(context, call, query);
 }
 
 void Range(const Context& context, rpc::CallPtr call, std::string_view request) {
   member::RangeView range;
   if (!member::DecodeRange(request, &range)) return call->Finish(UnmarshalError());
   if (absl::Status status = ValidateRange(range); !status.ok()) return call->Finish(status);
-  HelperPool* const helpers = HelpersFor(context, range.query);
   const bool may_read = range.serializable || context.member.ReadNow();
   // A gateway call does not wait for more input: a client's half-close would cancel it.
-  if (may_read && helpers == nullptr && (call->local() || !ReadsMany(range.query)))
-    return AnswerRange(context, call, range.query);
-  auto answer = [&context, call, bytes = std::string(request), helpers] {
+  if (may_read && (call->local() || ReadsOneValue(range.query)))
+    return RouteRange(context, call, range.query, request);
+  auto answer = [&context, call, bytes = std::string(request)] {
     if (call->done()) return;
-    if (helpers != nullptr) return AnswerLongRange(context, *helpers, call, bytes);
     member::RangeView again;
     if (!member::DecodeRange(bytes, &again)) return call->Finish(UnmarshalError());
-    AnswerRange(context, call, again.query);
+    RouteRange(context, call, again.query, bytes);
   };
   // The rest of the input comes first, since it may cancel the call. Otherwise a loop that is
   // behind builds pages for clients that have given up, and their retries keep it behind.
@@ -112,11 +156,11 @@ void RangeStream(const Context& context, rpc::CallPtr call, std::string_view req
                         "RangeStream does not support revision filters");
   }
   // Another sort target without an order is let through by etcd, and sorted.
-  if (range.serializable || context.member.ReadNow()) {
-    return StreamRange(context, std::move(call), std::string(request));
-  }
-  WhenLinearizable(context, call, [&context, call, bytes = std::string(request)] {
-    StreamRange(context, call, bytes);
+  HelperPool& helpers = HelpersFor(context, range.query);
+  if (range.serializable || context.member.ReadNow())
+    return StreamRange(context, helpers, std::move(call), std::string(request));
+  WhenLinearizable(context, call, [&context, &helpers, call, bytes = std::string(request)] {
+    StreamRange(context, helpers, call, bytes);
   });
 }
 
@@ -163,13 +207,27 @@ absl::StatusOr<member::Outcome> ReadPermittedTxn(const Context& context, const r
   return outcome;
 }
 
+bool ReadsFewKeys(const Context& context, const member::TxnView& txn) {
+  constexpr size_t kOpsMax = 16;
+  const auto compares_few = [&context](const member::CompareView& compare) {
+    return HasFewKeys(context, compare.key, compare.range_end);
+  };
+  const auto reads_few = [&context](const member::OpView& op) {
+    const auto* const range = std::get_if<member::RangeView>(&op);
+    return range != nullptr && ReadsFewKeys(context, range->query);
+  };
+  return txn.compares.size() + txn.success.size() + txn.failure.size() <= kOpsMax &&
+         std::ranges::all_of(txn.compares, compares_few) &&
+         std::ranges::all_of(txn.success, reads_few) && std::ranges::all_of(txn.failure, reads_few);
+}
+
 // `txn` is `request` decoded. A long one runs on a helper, or it would hold up other clients.
 void AnswerReadTxn(const Context& context, const rpc::CallPtr& call, const member::TxnView& txn,
                    std::string_view request) {
   if (member::IsShort(txn))
     return RespondToReadTxn(context, call, ReadPermittedTxn(context, *call, txn));
   OnHelper(
-      context.helpers, call,
+      ReadsFewKeys(context, txn) ? context.page_helpers : context.helpers, call,
       [&context, &caller = *call,
        bytes = std::string(request)]() -> absl::StatusOr<member::Outcome> {
         member::TxnView again;

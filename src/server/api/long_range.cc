@@ -131,11 +131,13 @@ class InOneMessage final : public LongRange {
     if (!member::DecodeRange(request_, &range_)) return call_->Finish(UnmarshalError());
     if (const absl::Status status = CheckCaller(); !status.ok()) return call_->Finish(status);
     OnHelper([this] { return Plan(); },
-             [this](absl::StatusOr<Planned> planned) {
-               if (!planned.ok()) return call_->Finish(planned.status());
-               if (planned->whole != nullptr) return Respond(planned->result, planned->whole);
-               SendInParts(std::move(*planned));
-             });
+             [this](absl::StatusOr<Planned> planned) { Send(std::move(planned)); });
+  }
+
+  void StartPlanned(std::unique_ptr<mvcc::RangeCursor> cursor, mvcc::RangeCursor::Size size) {
+    OnHelper(
+        [this, size, held = std::move(cursor)]() mutable { return Build(std::move(held), size); },
+        [this](absl::StatusOr<Planned> planned) { Send(std::move(planned)); });
   }
 
  private:
@@ -147,12 +149,17 @@ class InOneMessage final : public LongRange {
   };
 
   absl::StatusOr<Planned> Plan() {
-    if (call_->abandoned()) return absl::CancelledError("context canceled");
-    Planned planned;
-    ASSIGN_OR_RETURN(planned.cursor,
+    ASSIGN_OR_RETURN(std::unique_ptr<mvcc::RangeCursor> cursor,
                      mvcc::RangeCursor::Open(context_.member.store(), range_.query));
-    ASSIGN_OR_RETURN(const mvcc::RangeCursor::Size size, planned.cursor->Plan());
+    ASSIGN_OR_RETURN(const mvcc::RangeCursor::Size size, cursor->Plan());
     RETURN_IF_ERROR(CheckCaller());
+    return Build(std::move(cursor), size);
+  }
+
+  absl::StatusOr<Planned> Build(std::unique_ptr<mvcc::RangeCursor> cursor,
+                                mvcc::RangeCursor::Size size) {
+    Planned planned;
+    planned.cursor = std::move(cursor);
     planned.kvs_bytes = size.bytes;
     planned.result.revision = planned.cursor->revision();
     planned.result.count = size.count;
@@ -163,6 +170,12 @@ class InOneMessage final : public LongRange {
     RETURN_IF_ERROR(planned.cursor->Next(SIZE_MAX, kWholeBytes + 1, kvs.get()).status());
     planned.whole = std::move(kvs);
     return planned;
+  }
+
+  void Send(absl::StatusOr<Planned> planned) {
+    if (!planned.ok()) return call_->Finish(planned.status());
+    if (planned->whole != nullptr) return Respond(planned->result, planned->whole);
+    SendInParts(*std::move(planned));
   }
 
   void Respond(const mvcc::RangeResult& result, std::shared_ptr<const std::string> kvs) {
@@ -251,9 +264,15 @@ void AnswerLongRange(const Context& context, HelperPool& helpers, rpc::CallPtr c
   std::make_shared<InOneMessage>(context, helpers, std::move(call), std::move(request))->Start();
 }
 
-void StreamRange(const Context& context, rpc::CallPtr call, std::string request) {
-  std::make_shared<InMessages>(context, context.helpers, std::move(call), std::move(request))
-      ->Start();
+void AnswerPlannedRange(const Context& context, HelperPool& helpers, rpc::CallPtr call,
+                        std::unique_ptr<mvcc::RangeCursor> cursor, mvcc::RangeCursor::Size size) {
+  std::make_shared<InOneMessage>(context, helpers, std::move(call), "")
+      ->StartPlanned(std::move(cursor), size);
+}
+
+void StreamRange(const Context& context, HelperPool& helpers, rpc::CallPtr call,
+                 std::string request) {
+  std::make_shared<InMessages>(context, helpers, std::move(call), std::move(request))->Start();
 }
 
 }  // namespace api

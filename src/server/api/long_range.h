@@ -3,9 +3,11 @@
 // request was checked and, unless it is serializable, confirmed to be linearizable.
 #pragma once
 
+#include <memory>
 #include <string>
 
 #include "api/context.h"
+#include "mvcc/store.h"
 #include "rpc/call.h"
 
 namespace api {
@@ -15,7 +17,12 @@ namespace api {
 void AnswerLongRange(const Context& context, HelperPool& helpers, rpc::CallPtr call,
                      std::string request);
 
+// The same for a range whose cursor has its plan already, and whose caller may read it.
+void AnswerPlannedRange(const Context& context, HelperPool& helpers, rpc::CallPtr call,
+                        std::unique_ptr<mvcc::RangeCursor> cursor, mvcc::RangeCursor::Size size);
+
 // KV.RangeStream: many messages, the first ones small.
-void StreamRange(const Context& context, rpc::CallPtr call, std::string request);
+void StreamRange(const Context& context, HelperPool& helpers, rpc::CallPtr call,
+                 std::string request);
 
 }  // namespace api

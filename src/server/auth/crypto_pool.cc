@@ -11,7 +11,8 @@ bool CryptoPool::Post(const std::string& client, size_t bytes, absl::AnyInvocabl
     if (stopping_ || queue_bytes_ + bytes > limit) return false;
     const auto [queue, added] = queues_.try_emplace(client);
     if (added) turns_.push_back(queue);
-    queue->second.push_back({.bytes = bytes, .run = std::move(task)});
+    queue->second.push_back(
+        {.bytes = bytes, .since = base::SystemClock().Monotonic(), .run = std::move(task)});
     queue_bytes_ += bytes;
     while (threads_.size() < thread_count_) threads_.emplace_back([this] { Main(); });
   }
@@ -34,16 +35,33 @@ void CryptoPool::Stop() {
 }
 
 void CryptoPool::Main() {
-  while (true) {
+  const base::Clock& clock = base::SystemClock();
+  constexpr base::Duration kSkippedTaskMax = std::chrono::milliseconds(1);
+  for (bool takes_newest = false;;) {
     Task task;
     {
       std::unique_lock lock(mutex_);
       wake_.wait(lock, [this] { return stopping_ || !turns_.empty(); });
       if (stopping_) return;
-      task = TakeNext();
+      takes_newest &= clock.Monotonic() - turns_.front()->second.front().since >= kBacklogAge;
+      task = takes_newest ? TakeNewest() : TakeNext();
     }
+    const base::Duration begun = clock.Monotonic();
     task.run();
+    takes_newest = !takes_newest && clock.Monotonic() - begun > kSkippedTaskMax;
   }
+}
+
+CryptoPool::Task CryptoPool::TakeNewest() {
+  const Queues::iterator queue = turns_.back();
+  Task task = std::move(queue->second.back());
+  queue->second.pop_back();
+  queue_bytes_ -= task.bytes;
+  if (queue->second.empty()) {
+    turns_.pop_back();
+    queues_.erase(queue);
+  }
+  return task;
 }
 
 CryptoPool::Task CryptoPool::TakeNext() {

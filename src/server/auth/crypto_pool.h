@@ -1,6 +1,7 @@
 // Threads for password hashes and signatures, which any stranger can ask for. They are few, so that
 // the other cores stay free, and clients take turns, so that one client's backlog delays another by
-// one task. The threads start with the first task. Thread-safe.
+// one task. In a backlog, every second piece of work is the newest: in order, each would begin just
+// as its client gives up and logs in again. The threads start with the first task. Thread-safe.
 #pragma once
 
 #include <condition_variable>
@@ -14,11 +15,15 @@
 #include <vector>
 
 #include "absl/functional/any_invocable.h"
+#include "base/clock.h"
 
 namespace auth {
 
 class CryptoPool {
  public:
+  // There is a backlog if the next task has waited this long.
+  static constexpr base::Duration kBacklogAge = std::chrono::milliseconds(500);
+
   // The second half of `queue_bytes_max` is kept for clients that have no task waiting.
   CryptoPool(size_t threads, size_t queue_bytes_max)
       : thread_count_(threads), queue_bytes_max_(queue_bytes_max) {}
@@ -32,6 +37,7 @@ class CryptoPool {
  private:
   struct Task {
     size_t bytes = 0;
+    base::Duration since{};
     absl::AnyInvocable<void()> run;
   };
   using Queues = std::map<std::string, std::list<Task>>;
@@ -39,6 +45,7 @@ class CryptoPool {
   void Main();
   // With mutex_ held, and a task waiting.
   Task TakeNext();
+  Task TakeNewest();
 
   const size_t thread_count_;
   const size_t queue_bytes_max_;

@@ -37,6 +37,20 @@ TEST_F(CryptoPoolTest, RefusesWhatExceedsItsQueueButKeepsRoomForOtherClients) {
   EXPECT_FALSE(pool.Post("d", 0, [] {}));
 }
 
+TEST_F(CryptoPoolTest, ABacklogIsServedFromBothEnds) {
+  for (const char client : std::string("abcde")) {
+    EXPECT_TRUE(pool.Post({client}, 1, [this, client] {
+      std::this_thread::sleep_for(std::chrono::milliseconds(2));  // as a password hash
+      order.push_back(client);
+      if (order.size() == 5) drained.set_value();
+    }));
+  }
+  std::this_thread::sleep_for(CryptoPool::kBacklogAge);
+  release.set_value();
+  drained.get_future().wait();
+  EXPECT_EQ(order, "eadbc");
+}
+
 TEST_F(CryptoPoolTest, ClientsTakeTurns) {
   for (const char client : std::string("aaaabbc")) {
     EXPECT_TRUE(pool.Post({client}, 1, [this, client] {

@@ -161,6 +161,10 @@ class Store {
   absl::StatusOr<RangeResult> Range(const RangeQuery& query, std::string* out,
                                     uint32_t field = 2) const;
 
+  // Whether the index has at most `keys_max` keys in the interval, deleted ones included. A range
+  // of it then walks no more, at any revision. Looks at no more than that.
+  bool HasFewKeys(std::string_view key, std::string_view range_end, size_t keys_max) const;
+
   // HashKV; revision 0 = current. Long: reads the whole bucket up to `revision`, in slices; not for
   // an I/O thread.
   absl::StatusOr<HashKv> HashByRevision(int64_t revision) const;

@@ -191,6 +191,12 @@ absl::StatusOr<int64_t> IndexWalk::Count() {
   }
 }
 
+bool Store::HasFewKeys(std::string_view key, std::string_view range_end, size_t keys_max) const {
+  size_t live = 0;
+  const std::shared_lock lock(impl_->lock);
+  return impl_->index.CountAt(key, range_end, current_revision(), keys_max, &live).done;
+}
+
 absl::StatusOr<RangeResult> Store::Range(const RangeQuery& query, std::string* out,
                                          uint32_t field) const {
   impl_->ranges.fetch_add(1, std::memory_order_relaxed);
