@@ -17,6 +17,11 @@ CONDITIONS = {
     "near_quota": Conditions(quota_used=0.75),
     "above_quota": Conditions(quota_used=1.2),
     "distant_peers": Conditions(peer_delay=0.02),
+    "distant_peers_with_leases": Conditions(peer_delay=0.035, leases=3000),
+    "slow_names": Conditions(names="slow"),
+    "silent_names": Conditions(names="silent"),
+    "missing_names": Conditions(names="missing"),
+    "shared_names": Conditions(names="shared"),
     "skewed_clocks": Conditions(clock_skew=40),
     "slow_ssh": Conditions(ssh_logins=(6, 6, 6)),
     "slow_ssh_on_one_host": Conditions(ssh_logins=(6,)),
@@ -76,7 +81,8 @@ def test_each_event_under(run, condition):
     if not conditions.quota_used:
         conditions = dataclasses.replace(conditions, history_mib=20)
     # `restore` comes last, since its new members have new disks.
-    run(conditions, sorted(EVENTS, key=lambda event: event == "restore"))
+    events = [event for event in EVENTS if event != "recover" or not conditions.names]  # its hosts lack the members' name server
+    run(conditions, sorted(events, key=lambda event: event == "restore"))
 
 
 @pytest.mark.slow

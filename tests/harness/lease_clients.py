@@ -28,7 +28,10 @@ class Client:
 
     def connect(self):
         self.turn += 1
-        node = self.owner.nodes[self.turn % len(self.owner.nodes)]
+        nodes = [*self.owner.nodes]
+        if not nodes:
+            raise ConnectionError
+        node = nodes[self.turn % len(nodes)]
         self.socket = socket.create_connection(("127.0.0.1", node.client_port), timeout=1)
         self.socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
         self.socket.setblocking(False)

@@ -4,15 +4,18 @@ import http.client
 import itertools
 import json
 import os
+import random
 import struct
 import time
 from dataclasses import dataclass
 
+import private_dns
 import rig
 from engram_testing import ENGRAM, wait_for
 
 from harness.cluster import Cluster, Node
 from harness.disks import Disk, Syncs
+from harness.lease_clients import LeaseClients
 from harness.offsite import Offsite
 from harness.programs import server_program
 from harness.traffic import CALL_FAILURES, Traffic, read_keys
@@ -33,6 +36,8 @@ class Conditions:
     history_mib: int = 0  # of old revisions
     quota_used: float = 0  # by the db file; above 1, nothing can be written
     peer_delay: float = 0
+    leases: int = 0  # of 30 s, which clients keep alive
+    names: str = ""  # of the peers: "slow"; "shared", with a dead address; "missing" or "silent" while their members are down
     clock_skew: int = 0  # seconds, by which each member is ahead of the one before, and the keeper behind the first
     ssh_logins: tuple[float, ...] = ()  # seconds, on the first hosts
     auth: bool = False
@@ -59,6 +64,27 @@ class Client(rig.Client):
         return json.loads(text)
 
 
+class Names(private_dns.Resolver):
+    """The name server of a site's members, at a loopback address of its own."""
+
+    def __init__(self, site):
+        self.site, self.settings = site, site.folder / "resolv.conf"
+        address = "127.53." + ".".join(str(1 + byte % 254) for byte in random.SystemRandom().randbytes(2))
+        self.settings.write_text(f"nameserver {address}\n")
+        super().__init__(address)
+        self.delay = 0.5 if site.conditions.names == "slow" else 0
+
+    def respond(self, query):
+        kind, nodes = self.site.conditions.names, self.site.cluster.started
+        down = {node.host for node in nodes if node.process is None or node.died()} if kind in ("missing", "silent") else set()
+        self.hosts = {node.host: "127.0.0.9 127.0.0.1" if kind == "shared" else "127.0.0.1" for node in nodes if node.host not in down}
+        self.silent = down if kind == "silent" else set()
+        return super().respond(query)
+
+    def around(self, command):
+        return ["unshare", "--mount", "sh", "-c", 'mount --bind "$0" /etc/resolv.conf && exec "$@"', str(self.settings), *command]
+
+
 class Member(Node):
     """On a disk of its own, with the shipped settings."""
 
@@ -72,11 +98,20 @@ class Member(Node):
         return f"{'https' if self.site.tls else 'http'}://{self.endpoint}"
 
     @property
+    def host(self):
+        return f"{self.name}.test" if self.site.names else "127.0.0.1"
+
+    @property
+    def peer_url(self):
+        return super().peer_url.replace("127.0.0.1", self.host)
+
+    @property
     def is_etcd(self):
         return self.program.endswith("/etcd")
 
     def command(self):
-        return super().command() + self.site.flags + ([] if self.is_etcd else ["--engram-autopilot"])
+        command = super().command() + self.site.flags + ([] if self.is_etcd else ["--engram-autopilot"])
+        return self.site.names.around(command) if self.site.names else command
 
     def client(self, seconds=60):
         return Client(self.endpoint, self.site.tls, self.site.auth, seconds)
@@ -96,6 +131,8 @@ class Site(contextlib.ExitStack):
         self.folder, self.conditions, self.s3_port, self.draw, self.numbers = folder, conditions, s3_port, draw, itertools.count()
         self.disks = self.enter_context(contextlib.ExitStack())
         self.cluster = self.enter_context(Cluster(folder, proxied=True, node_type=Member))
+        self.names = Names(self) if conditions.names else None
+        self.lease_clients = None
         self.syncs = Syncs(folder / "syncs", conditions.sync_ms)
         self.tls, self.auth, self.flags = rig.Tls(folder / "tls") if conditions.tls else None, False, ["--bcrypt-cost=4"]
         if self.tls:
@@ -135,6 +172,8 @@ class Site(contextlib.ExitStack):
             self.cluster.add_node(**self.new_member())
         self.cluster.start_new()
         self.traffic.start().await_writes(10)
+        if wanted.leases:
+            self.lease_clients = self.enter_context(LeaseClients(self.cluster.nodes, wanted.leases, clients=100, ttl=30))
         self.put_large(["/large/rewritten"] * 2 * wanted.history_mib)
         if wanted.quota_used:
             self.fill_quota()
@@ -212,6 +251,10 @@ class Site(contextlib.ExitStack):
     def check(self):
         """Every member serves every acknowledged write and the history, no alarm is raised, and "protected" is true."""
         self.await_writes()
+        if self.lease_clients:
+            serving = time.monotonic()
+            wait_for("a renewal of each lease", lambda: self.lease_clients.all_answered_since(serving))
+            assert not self.lease_clients.expired, f"{len(self.lease_clients.expired)} leases have ended"
         protected = self.await_protected()
         for keeper in self.offsite.keepers:
             keeper.relay.cut()  # so that the bucket is no better than it was

@@ -21,28 +21,50 @@ def encode_name(name: str) -> bytes:
 
 
 class Resolver:
-    """`hosts` gives a name its IPv4 addresses (with spaces between), `services` its (target, port) records. Other names do not exist."""
+    """`hosts` gives a name its IPv4 addresses (with spaces between), `services` its (target, port) records. Other names do not exist.
 
-    def __init__(self) -> None:
+    Queries for the names in `silent`, or under them, get no response, and all others get theirs after `delay` seconds. `queries` has the name of each query.
+    """
+
+    def __init__(self, address: str = "127.0.0.1") -> None:
         self.hosts: dict[str, str] = {}
         self.services: dict[str, list[tuple[str, int]]] = {}
-        self.is_down = False
-        self.socket = socket.socket(socket.AF_INET, socket.SOCK_DGRAM)
-        self.socket.bind(("127.0.0.1", 53))
-        threading.Thread(target=self.serve, daemon=True).start()
+        self.is_down = self.fails = False
+        self.silent: set[str] = set()
+        self.delay = 0.0
+        self.queries: list[str] = []
+        self.listen(address)
 
-    def serve(self) -> None:
+    def listen(self, address: str) -> None:
+        server = socket.socket(socket.AF_INET, socket.SOCK_DGRAM)
+        server.bind((address, 53))
+        threading.Thread(target=self.serve, args=(server,), daemon=True).start()
+
+    def add_second_server(self) -> None:
+        """With the same table, for the processes that start from now on."""
+        self.listen("127.0.0.53")
+        Path("/etc/resolv.conf").write_text("nameserver 127.0.0.1\nnameserver 127.0.0.53\n")
+
+    def serve(self, server: socket.socket) -> None:
         while True:
-            query, sender = self.socket.recvfrom(4096)
-            if not self.is_down:
-                self.socket.sendto(self.respond(query), sender)
+            query, sender = server.recvfrom(4096)
+            response = self.respond(query)
+            if response and self.delay:
+                threading.Timer(self.delay, server.sendto, (response, sender)).start()
+            elif response:
+                server.sendto(response, sender)
 
-    def respond(self, query: bytes) -> bytes:
+    def respond(self, query: bytes) -> bytes | None:
         labels, at = [], 12
         while query[at]:
             labels.append(query[at + 1:at + 1 + query[at]].decode())
             at += 1 + query[at]
         name, (kind,) = ".".join(labels), struct.unpack_from(">H", query, at + 1)
+        self.queries.append(name)
+        if self.is_down or any(name == silent or name.endswith(f".{silent}") for silent in self.silent):
+            return None
+        if self.fails:
+            return query[:2] + struct.pack(">5H", 0x8582, 1, 0, 0, 0) + query[12:at + 5]
         records = []
         if kind == TYPE_A and name in self.hosts:
             records = [socket.inet_aton(address) for address in self.hosts[name].split()]
@@ -61,6 +83,7 @@ def run(scenario: Callable[..., None], *args: str) -> None:
     done = subprocess.run([*unshare, sys.executable, __file__, scenario.__module__, scenario.__name__, *args], capture_output=True, text=True,
                           env={**os.environ, "PYTHONPATH": os.pathsep.join(sys.path)})
     assert done.returncode == 0, done.stdout + done.stderr
+    print(done.stdout, end="")
 
 
 def main(module: str, scenario: str, *args: str) -> None:

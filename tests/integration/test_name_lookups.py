@@ -2,6 +2,7 @@
 import contextlib
 import socket
 import subprocess
+import time
 
 import private_dns
 import pytest
@@ -85,6 +86,35 @@ def a_keeper_takes_snapshots_past_a_dead_address_and_without_dns(resolver):
 def engramctl_names_the_name_that_does_not_exist(_):
     done = subprocess.run([f"{BIN}/engramctl", "--endpoints=mistyped.test:2379", "--command-timeout=2s", "get", "key"], capture_output=True, text=True)
     assert "DNS resolution failed for mistyped.test" in done.stderr and done.stderr.endswith("Error: context deadline exceeded\n"), done.stderr
+
+
+def a_keeper_asks_failing_name_servers_a_few_times_for_each_lookup(resolver):
+    resolver.add_second_server()
+    with started_member() as (folder, member, cleanup):
+        keeper = rig.Keeper(folder / "keeper", member.by_name)
+        cleanup.callback(keeper.kill)
+        resolver.hosts["member.test"] = member.address
+        member.write("first")
+        keeper.start()
+        resolver.fails = True
+        member.kill()
+        resolver.queries.clear()
+        began = time.monotonic()
+        time.sleep(7)
+        # A lookup is at most 4 attempts at 2 servers for 2 families, and there are at most two a second.
+        assert 0 < resolver.queries.count("member.test") <= 16 * (2 * (time.monotonic() - began) + 2)
+
+
+def test_failing_name_servers_are_not_flooded():
+    private_dns.run(a_keeper_asks_failing_name_servers_a_few_times_for_each_lookup)
+
+
+def test_an_ipv4_address_may_be_in_brackets(member, tmp_path, cleanup):
+    endpoint = f"[127.0.0.1]:{member.client_port}"
+    subprocess.run([f"{BIN}/engramctl", f"--endpoints={endpoint}", "--command-timeout=30s", "put", "key", "value"], check=True)
+    keeper = rig.Keeper(tmp_path / "keeper", f"http://{endpoint}")
+    cleanup.callback(keeper.kill)
+    keeper.ok("backup")
 
 
 @pytest.mark.parametrize("scenario", [a_watch_follows_a_name_that_appears_moves_and_disappears, a_keeper_follows_a_name_and_stops_without_a_connection,

@@ -24,7 +24,7 @@ Dialer::Dialer(Endpoint endpoint, NewChannel new_channel)
     channel_ = base::MakeStatus(absl::StatusCode::kUnavailable,
                                 "the DNS lookup of {} has not finished", endpoint_.host);
     const base::MutexLock lock(mutex_);
-    Adopt(KnownAddresses(endpoint_.host));
+    Adopt(net::KnownAddresses(endpoint_.host));
   } else {
     channel_ = new_channel_(endpoint_.target);
   }
@@ -37,7 +37,7 @@ grpc_connectivity_state Dialer::Poll() {
   const Clock::time_point now = Clock::now();
   const bool connected = channel_.ok() && (*channel_)->GetState(false) == GRPC_CHANNEL_READY;
   if (!connected && !lookup_.valid() && now - lookup_began_ >= kLookupIntervalMin) {
-    lookup_ = LookUp(endpoint_.host);
+    lookup_ = net::LookUp(endpoint_.host).result;
     lookup_began_ = now;
   }
   if (lookup_.valid()) {
@@ -74,10 +74,12 @@ Channel Dialer::NewChannelTo(const std::string& address) const {
   return new_channel_(TargetOf({address}, endpoint_.port));
 }
 
-void Dialer::Adopt(const Addresses& addresses) {
+void Dialer::Adopt(const net::Addresses& addresses) {
   if (!addresses.ok()) {
     // Known addresses outlast an outage of DNS, which often runs in the cluster that is down.
-    if (!channel_.ok()) channel_ = addresses.status();
+    if (channel_.ok()) return;
+    channel_ = base::MakeStatus(absl::StatusCode::kUnavailable, "DNS resolution failed for {}: {}",
+                                endpoint_.host, base::Message(addresses.status()));
   } else if (!std::ranges::is_permutation(*addresses, addresses_)) {
     addresses_ = *addresses;
     channel_ = NewChannelTo(addresses_[0]);

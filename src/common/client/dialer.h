@@ -15,7 +15,7 @@
 #include "absl/status/statusor.h"
 #include "base/mutex.h"
 #include "client/endpoint.h"
-#include "client/lookup.h"
+#include "net/lookup.h"
 
 namespace client {
 
@@ -40,7 +40,7 @@ class Dialer {
 
  private:
   using Clock = std::chrono::steady_clock;
-  void Adopt(const Addresses& addresses) ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
+  void Adopt(const net::Addresses& addresses) ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
   grpc_connectivity_state Connect(Clock::time_point now) ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
   Channel NewChannelTo(const std::string& address) const;
 
@@ -52,7 +52,7 @@ class Dialer {
   // While it is not connected: the channels of the first addresses, which race.
   std::vector<Channel> attempts_ ABSL_GUARDED_BY(mutex_);
   Clock::time_point last_attempt_began_ ABSL_GUARDED_BY(mutex_);
-  std::shared_future<Addresses> lookup_ ABSL_GUARDED_BY(mutex_);  // valid until it is adopted
+  std::shared_future<net::Addresses> lookup_ ABSL_GUARDED_BY(mutex_);  // valid until it is adopted
   Clock::time_point lookup_began_ ABSL_GUARDED_BY(mutex_);
 };
 

@@ -79,6 +79,11 @@ Endpoint ParseEndpoint(std::string_view text) {
   if (endpoint.port == "http") endpoint.port = "80";
   // gRPC looks nothing up for an address, and knows its spellings in a URL.
   if (base::IsIpLiteral(endpoint.host)) endpoint.target = "dns:///" + std::string(rest);
+  // Go takes an IPv4 address in brackets too, and gRPC does not.
+  if (!endpoint.needs_lookup() && rest.starts_with('[') &&
+      endpoint.host.find(':') == std::string::npos) {
+    endpoint.target = TargetOf({endpoint.host}, endpoint.port);
+  }
   // Not every root has an /etc/hosts.
   if (ConsumePrefix(rest, "localhost:")) {
     endpoint.target = TargetOf({"127.0.0.1", "::1"}, endpoint.port);

@@ -39,6 +39,11 @@ TEST(ParseEndpoint, OnlyNamesAreLookedUp) {
   EXPECT_EQ(ParseEndpoint("https://member").port, "443");
 }
 
+TEST(ParseEndpoint, AnIpv4AddressMayBeInBrackets) {
+  EXPECT_EQ(ParseEndpoint("[127.0.0.1]:2379").target, "ipv4:127.0.0.1:2379");
+  EXPECT_EQ(ParseEndpoint("https://[127.0.0.1]:2379").host, "127.0.0.1");
+}
+
 TEST(TargetOf, KeepsTheOrderOfBothFamilies) {
   EXPECT_EQ(TargetOf({"127.0.0.2", "127.0.0.1"}, "5"), "ipv4:127.0.0.2:5,127.0.0.1:5");
   EXPECT_EQ(TargetOf({"fe80::1%lo", "127.0.0.1"}, "5"),

@@ -145,7 +145,8 @@ absl::Status ConnectError(const SocketAddress& address, int error) {
 
 }  // namespace
 
-absl::StatusOr<std::vector<SocketAddress>> ResolveUrl(const base::Url& url) {
+absl::StatusOr<std::vector<SocketAddress>> SocketAddresses(
+    const base::Url& url, const absl::StatusOr<std::vector<std::string>>& ips) {
   std::vector<SocketAddress> addresses;
   if (url.is_unix()) {
     SocketAddress address;
@@ -159,25 +160,26 @@ absl::StatusOr<std::vector<SocketAddress>> ResolveUrl(const base::Url& url) {
     addresses.push_back(address);
     return addresses;
   }
+  const auto failed = [&url](std::string_view why) {
+    return absl::UnavailableError(fmt::format("dial tcp: lookup {}: {}", url.host, why));
+  };
+  if (absl::IsCancelled(ips.status())) return ips.status();
+  if (!ips.ok())
+    return failed(absl::IsNotFound(ips.status()) ? "no such host" : base::Message(ips.status()));
+
   addrinfo hints{};
-  hints.ai_family = AF_UNSPEC;
   hints.ai_socktype = SOCK_STREAM;
-  hints.ai_flags = AI_NUMERICSERV;
-  addrinfo* found = nullptr;
+  hints.ai_flags = AI_NUMERICHOST | AI_NUMERICSERV;
   const std::string port = url.port.empty() ? (url.tls() ? "443" : "80") : url.port;
-  if (const int error = ::getaddrinfo(url.host.c_str(), port.c_str(), &hints, &found); error != 0) {
-    return absl::UnavailableError(
-        error == EAI_NONAME
-            ? fmt::format("dial tcp: lookup {}: no such host", url.host)
-            : fmt::format("dial tcp: lookup {}: {}", url.host, ::gai_strerror(error)));
+  for (const std::string& ip : *ips) {
+    addrinfo* found = nullptr;
+    if (const int error = ::getaddrinfo(ip.c_str(), port.c_str(), &hints, &found); error != 0)
+      return failed(::gai_strerror(error));
+    SocketAddress& address = addresses.emplace_back();
+    std::memcpy(&address.storage, found->ai_addr, found->ai_addrlen);
+    address.length = found->ai_addrlen;
+    ::freeaddrinfo(found);
   }
-  for (const addrinfo* info = found; info != nullptr; info = info->ai_next) {
-    SocketAddress address;
-    std::memcpy(&address.storage, info->ai_addr, info->ai_addrlen);
-    address.length = info->ai_addrlen;
-    addresses.push_back(address);
-  }
-  ::freeaddrinfo(found);
   return addresses;
 }
 

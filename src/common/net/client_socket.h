@@ -42,8 +42,9 @@ struct SocketAddress {
   socklen_t length = 0;
 };
 
-// At least one address. Blocks if the URL has a host name.
-absl::StatusOr<std::vector<SocketAddress>> ResolveUrl(const base::Url& url);
+// At least one. `ips` is what a lookup of the URL's host gave, and means nothing for a Unix socket.
+absl::StatusOr<std::vector<SocketAddress>> SocketAddresses(
+    const base::Url& url, const absl::StatusOr<std::vector<std::string>>& ips);
 // A non-blocking socket that begins to connect, from `local_ip` unless that is empty.
 absl::StatusOr<Fd> BeginDial(const SocketAddress& address, const std::string& local_ip);
 // How that went, once the socket is writable.

@@ -273,7 +273,11 @@ void Connection::OnHandshakeDone() {
   phase_ = Phase::kCheckingPeer;
   phase_timer_ = loop_.RunAfter(owner_.options().tls_handshake_timeout, [this] { Abort(); });
   owner_.RunBlocking(
-      loop_, [names, ip = info_->remote_ip] { return ResolvesTo(names, ip); },
+      loop_,
+      // A peer that has given up calls again, and must not wait behind its own old connections.
+      [names, ip = info_->remote_ip, self = weak_from_this()] {
+        return !self.expired() && ResolvesTo(names, ip);
+      },
       [self = weak_from_this()](bool good) {
         if (const auto connection = self.lock()) connection->OnPeerChecked(good);
       });

@@ -9,6 +9,7 @@
 
 #include "base/check.h"
 #include "base/status.h"
+#include "net/lookup.h"
 
 namespace net {
 namespace {
@@ -36,6 +37,13 @@ absl::Status WaitFd(int fd, short events, base::Duration timeout, const Interrup
     if (n > 0 && fds[0].revents != 0) return absl::OkStatus();
     if (clock.Monotonic() >= deadline) return absl::DeadlineExceededError("i/o timeout");
   }
+}
+
+absl::StatusOr<std::vector<SocketAddress>> ResolveUrl(const base::Url& url, base::Duration patience,
+                                                      const Interrupt& interrupt) {
+  if (url.is_unix()) return SocketAddresses(url, Addresses());
+  return SocketAddresses(
+      url, AwaitAddresses(url.host, patience, [&interrupt] { return interrupt.is_set(); }));
 }
 
 absl::StatusOr<Fd> Dial(const SocketAddress& address, const HttpClientOptions& options,
@@ -91,7 +99,8 @@ HttpClient::HttpClient(const Interrupt& interrupt, base::Url url, Fd connected)
 
 absl::StatusOr<Fd> DialUrl(const base::Url& url, const HttpClientOptions& options,
                            const Interrupt& interrupt) {
-  ASSIGN_OR_RETURN(const std::vector<SocketAddress> addresses, ResolveUrl(url));
+  ASSIGN_OR_RETURN(const std::vector<SocketAddress> addresses,
+                   ResolveUrl(url, options.connect_timeout, interrupt));
   absl::Status failure = Unavailable("dial tcp: no address");
   for (const SocketAddress& address : addresses) {
     auto fd = Dial(address, options, interrupt);
@@ -210,6 +219,9 @@ absl::StatusOr<HttpAnswer> FetchOnce(const base::Url& url, const HttpRequest& re
                                      size_t body_bytes_max, const Interrupt& interrupt) {
   HttpClientOptions bounded = options;
   bounded.connect_timeout = std::min(options.connect_timeout, timeout);
+  // The lookup gets half of the time. Connect finds its result.
+  RETURN_IF_ERROR(
+      ResolveUrl(url, std::min(options.connect_timeout, timeout / 2), interrupt).status());
   ASSIGN_OR_RETURN(const auto client, HttpClient::Connect(url, bounded, interrupt));
   client->set_timeout(timeout);
   RETURN_IF_ERROR(client->SendRequest(request));

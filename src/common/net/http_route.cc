@@ -3,23 +3,21 @@
 #include <iterator>
 #include <utility>
 
+#include "net/lookup.h"
+
 namespace net {
 namespace {
 
 // Above the 4 s between a leader's version checks, so that these need no TLS handshake. Members
 // close an idle connection after 5 s.
 constexpr base::Duration kIdleTimeMax = std::chrono::milliseconds(4500);
-constexpr base::Duration kAddressLifetime = std::chrono::seconds(1);
+constexpr base::Duration kLookupPollInterval = std::chrono::milliseconds(5);
 constexpr size_t kRequestOverheadBytes = 512;
 
 }  // namespace
 
 HttpRoute::HttpRoute(Loop& loop, base::Url url, const HttpClientOptions& options)
     : loop_(loop), url_(std::move(url)), options_(options) {}
-
-HttpRoute::~HttpRoute() {
-  if (resolver_.joinable()) resolver_.join();
-}
 
 void HttpRoute::Add(AsyncRequest request, base::Duration deadline) {
   std::string encoded = EncodeRequest(url_, request.request);
@@ -64,9 +62,7 @@ void HttpRoute::Dispatch() {
     const bool use_kept = next->may_use_kept && !idle_.empty();
     if (!use_kept) {
       if (running_.size() >= connections_max || connecting_ >= kConnectingMax) return;
-      // The old addresses serve until there are new ones.
-      if (addresses_fresh_until_ < loop_.Now()) Resolve();
-      if (addresses_.empty()) return;
+      if (!UpdateAddresses()) return;
       if (running_.size() + idle_.size() >= connections_max) idle_.pop_front();
     }
 
@@ -124,20 +120,30 @@ void HttpRoute::Complete(Requests::iterator request, absl::StatusOr<HttpAnswer> 
   done(std::move(result));
 }
 
-void HttpRoute::Resolve() {
-  if (resolver_.joinable()) return;
-  resolver_ = std::thread([this] {
-    loop_.Post([this, found = ResolveUrl(url_)] {
-      resolver_.join();
-      if (found.ok()) addresses_ = *found;
-      if (!addresses_.empty()) {
-        addresses_fresh_until_ = loop_.Now() + kAddressLifetime;
-      } else {
-        while (!waiting_.empty()) Complete(waiting_.begin(), found.status());
-      }
+// The old addresses serve until there are new ones.
+bool HttpRoute::UpdateAddresses() {
+  Addresses ips;
+  bool is_looking = false;
+  if (!url_.is_unix()) {
+    const Lookup lookup = LookUp(url_.host);
+    is_looking = !lookup.done();
+    if (!is_looking) ips = lookup.result.get();
+    if (!ips.ok()) {
+      if (auto known = KnownAddresses(url_.host); !known.empty()) ips = std::move(known);
+    }
+  }
+  const auto found = SocketAddresses(url_, ips);
+  if (found.ok()) addresses_ = *found;
+  if (!addresses_.empty()) return true;
+
+  while (!is_looking && !waiting_.empty()) Complete(waiting_.begin(), found.status());
+  if (is_looking && !std::exchange(awaits_lookup_, true)) {
+    loop_.RunAfter(kLookupPollInterval, [this] {
+      awaits_lookup_ = false;
       Dispatch();
     });
-  });
+  }
+  return false;
 }
 
 }  // namespace net

@@ -7,7 +7,6 @@
 #include <memory>
 #include <optional>
 #include <string>
-#include <thread>
 #include <vector>
 
 #include "net/async_http_client.h"
@@ -24,17 +23,16 @@ class HttpRoute {
   static constexpr size_t kConnectingMax = 16;
   static constexpr size_t kRequestBytesMax = 4 << 20;  // with what each request costs here
 
-  // The references outlive the route.
+  // The references outlive the route. It ends when it is unused(), or after FailAll and the end of
+  // the loop.
   HttpRoute(Loop& loop, base::Url url, const HttpClientOptions& options);
-  // When it is unused(), or after FailAll and the end of the loop.
-  ~HttpRoute();
 
   void Add(AsyncRequest request, base::Duration deadline);
   void FailAll(const absl::Status& status);
   // Those that the other side will soon close.
   void CloseIdleConnections();
   bool unused() const {
-    return waiting_.empty() && running_.empty() && idle_.empty() && !resolver_.joinable();
+    return waiting_.empty() && running_.empty() && idle_.empty() && !awaits_lookup_;
   }
 
  private:
@@ -61,7 +59,8 @@ class HttpRoute {
   void Review(Requests::iterator request);
   void EndAttempt(Requests::iterator request);
   void Complete(Requests::iterator request, absl::StatusOr<HttpAnswer> result);
-  void Resolve();
+  // False if there are none yet; Dispatch follows. Ends the waiting requests if the lookup failed.
+  bool UpdateAddresses();
 
   Loop& loop_;
   const base::Url url_;
@@ -72,8 +71,7 @@ class HttpRoute {
   size_t request_bytes_ = 0;
   std::deque<Idle> idle_;  // the oldest first
   std::vector<SocketAddress> addresses_;
-  base::Duration addresses_fresh_until_ = base::Duration::min();
-  std::thread resolver_;  // getaddrinfo has no other form
+  bool awaits_lookup_ = false;  // a timer is set
 };
 
 }  // namespace net

@@ -101,7 +101,7 @@ struct Server::Impl {
   std::function<void(const RejectedConnection&)> on_rejected;
   std::vector<std::unique_ptr<ListenerImpl>> listeners;
   // For name look-ups of client certificates, which are few and rare.
-  base::TaskQueue blocking{/*threads=*/1, /*queue_max=*/1024};
+  base::TaskQueue blocking{/*threads=*/8, /*queue_max=*/1024};
   bool accepting = true;
   bool shut_down = false;
   mutable std::mutex mutex;

@@ -8,10 +8,12 @@
 #include <array>
 #include <cstring>
 #include <span>
+#include <thread>
 #include <utility>
 
 #include "base/check.h"
 #include "base/status.h"
+#include "net/lookup.h"
 #include "net/tls_context.h"
 #include "net/tls_state.h"
 #include "x509/verify.h"
@@ -408,35 +410,54 @@ x509::Certificate TlsStream::verified_certificate() const {
   return x509::Share(SSL_get0_peer_certificate(ssl_));
 }
 
-bool ResolvesTo(const std::vector<std::string>& names, const std::string& ip) {
+namespace {
+
+// Before the reverse lookup, which only a wildcard needs, and after it.
+constexpr base::Duration kForwardPatience = std::chrono::milliseconds(300);
+constexpr base::Duration kLastForwardPatience = std::chrono::seconds(10);
+
+// A certificate that all members share also names those that are gone, so the first match counts.
+bool AnyNameHasAddress(const std::vector<std::string>& names, const std::string& ip,
+                       base::Duration patience) {
+  std::vector<Lookup> lookups;
+  for (const std::string& name : names) {
+    if (!name.starts_with("*.")) lookups.push_back(LookUp(name));
+  }
+  while (true) {
+    const base::Duration now = base::SystemClock().Monotonic();
+    bool waits = false;
+    for (const Lookup& lookup : lookups) {
+      if (!lookup.done()) {
+        waits |= now - lookup.begun < patience;
+      } else if (const Addresses& ips = lookup.result.get(); ips.ok()) {
+        if (std::ranges::find(*ips, ip) != ips->end()) return true;
+      }
+    }
+    if (!waits) return false;
+    std::this_thread::sleep_for(std::chrono::milliseconds(2));
+  }
+}
+
+bool AddressHasAnyName(const std::vector<std::string>& names, const std::string& ip) {
   addrinfo hints{};
   hints.ai_flags = AI_NUMERICHOST;
   hints.ai_socktype = SOCK_STREAM;
   addrinfo* remote = nullptr;
   if (::getaddrinfo(ip.c_str(), nullptr, &hints, &remote) != 0) return false;
   char host[NI_MAXHOST] = "";
-  bool good = false;
-  if (::getnameinfo(remote->ai_addr, remote->ai_addrlen, host, sizeof host, nullptr, 0,
-                    NI_NAMEREQD) == 0) {
-    for (const std::string& name : names) good |= NameMatches(name, host);
-  }
+  const int error = ::getnameinfo(remote->ai_addr, remote->ai_addrlen, host, sizeof host, nullptr,
+                                  0, NI_NAMEREQD);
   ::freeaddrinfo(remote);
-  hints.ai_flags = 0;
-  for (const std::string& name : names) {
-    if (good) break;
-    if (name.starts_with("*.")) continue;
-    addrinfo* found = nullptr;
-    if (::getaddrinfo(name.c_str(), nullptr, &hints, &found) != 0) continue;
-    for (const addrinfo* a = found; a != nullptr; a = a->ai_next) {
-      if (::getnameinfo(a->ai_addr, a->ai_addrlen, host, sizeof host, nullptr, 0, NI_NUMERICHOST) ==
-              0 &&
-          ip == host) {
-        good = true;
-      }
-    }
-    ::freeaddrinfo(found);
-  }
-  return good;
+  return error == 0 && std::ranges::any_of(names, [&host](const std::string& name) {
+           return NameMatches(name, host);
+         });
+}
+
+}  // namespace
+
+bool ResolvesTo(const std::vector<std::string>& names, const std::string& ip) {
+  return AnyNameHasAddress(names, ip, kForwardPatience) || AddressHasAnyName(names, ip) ||
+         AnyNameHasAddress(names, ip, kLastForwardPatience);
 }
 
 }  // namespace net

@@ -1,30 +1,33 @@
 #include "net/url_matcher.h"
 
-#include <netdb.h>
-
 #include <algorithm>
 #include <chrono>
-#include <cstring>
 
 #include "base/log.h"
 #include "base/urls.h"
-#include "net/sockets.h"
+#include "net/lookup.h"
 
 namespace net {
+namespace {
+
+constexpr base::Duration kOnlyLookupPatience = std::chrono::seconds(30);
+constexpr base::Duration kLookupRetryPause = std::chrono::seconds(1);
+
+// As AddressIp spells them.
+std::set<std::string> IpsOf(const Addresses& addresses) {
+  std::set<std::string> ips;
+  if (!addresses.ok()) return ips;
+  for (std::string_view ip : *addresses) {
+    if (ip.starts_with("::ffff:") && ip.find('.') != std::string_view::npos) ip.remove_prefix(7);
+    ips.emplace(ip.substr(0, ip.find('%')));
+  }
+  return ips;
+}
+
+}  // namespace
 
 std::set<std::string> AddressesOfHost(const std::string& host) {
-  addrinfo hints{};
-  hints.ai_socktype = SOCK_STREAM;
-  addrinfo* found = nullptr;
-  if (::getaddrinfo(host.c_str(), nullptr, &hints, &found) != 0) return {};
-  std::set<std::string> addresses;
-  for (const addrinfo* info = found; info != nullptr; info = info->ai_next) {
-    sockaddr_storage address{};
-    std::memcpy(&address, info->ai_addr, info->ai_addrlen);
-    addresses.insert(AddressIp(address));
-  }
-  ::freeaddrinfo(found);
-  return addresses;
+  return IpsOf(AwaitAddresses(host, kOnlyLookupPatience, [] { return false; }));
 }
 
 UrlMatcher::UrlMatcher(base::Duration patience, const Interrupt& interrupt)
@@ -52,6 +55,7 @@ bool UrlMatcher::SamePlace(const std::string& a, const std::string& b) {
       first->port != second->port) {
     return false;
   }
+  LookUp(second->host);  // meanwhile
   const std::set<std::string>& ours = Resolve(first->host);
   const std::set<std::string>& theirs = Resolve(second->host);
   return std::any_of(ours.begin(), ours.end(),
@@ -65,10 +69,12 @@ const std::set<std::string>& UrlMatcher::Resolve(const std::string& host) {
   const base::Duration deadline = deadline_.value_or(clock.Monotonic() + patience_);
   deadline_ = deadline;
   while (true) {
-    entry->second = AddressesOfHost(host);
+    const base::Duration patience = patience_ > base::Duration{} ? patience_ : kOnlyLookupPatience;
+    entry->second = IpsOf(AwaitAddresses(host, patience, [this] { return interrupt_.is_set(); }));
     if (!entry->second.empty()) break;
     LOG_WARN("failed to resolve URL Host", {"host", host});
-    if (clock.Monotonic() >= deadline || interrupt_.WaitFor(std::chrono::seconds(1))) break;
+    if (clock.Monotonic() + kLookupRetryPause > deadline || interrupt_.WaitFor(kLookupRetryPause))
+      break;
   }
   return entry->second;
 }

@@ -20,6 +20,7 @@ class UrlMatcher {
  public:
   // A name that does not resolve is tried again each second, since the record of a new host may be
   // late: for `patience` in all, or until `interrupt`, which outlives the matcher, is set.
+  // Without patience there is one lookup, which may take 30 s.
   UrlMatcher(base::Duration patience, const Interrupt& interrupt);
 
   // Whether the URLs pair off: equal, or with the same scheme and port and an address in common.

@@ -287,7 +287,8 @@ absl::Status Server::Start() {
     RETURN_IF_ERROR(DiscoverCluster(interrupted_, &config_));
   p.url_matcher = std::make_unique<net::UrlMatcher>(has_log ? base::Duration{} : kResolvePatience,
                                                     interrupted_);
-  auto cluster = InitialCluster(config_, *p.url_matcher);
+  net::UrlMatcher at_restart(std::chrono::milliseconds(500), interrupted_);
+  auto cluster = InitialCluster(config_, has_log ? at_restart : *p.url_matcher);
   if (!cluster.ok()) {
     if (!has_log) return cluster.status();
     cluster = std::map<std::string, std::vector<std::string>>();

@@ -20,6 +20,7 @@ constexpr base::Duration kJoinTimeout = std::chrono::seconds(10);
 // For an address that may lead nowhere, so that the whole time passes.
 constexpr base::Duration kBootstrapCheckTimeout = std::chrono::seconds(3);
 constexpr int kOk = 200;
+constexpr int kPreconditionFailed = 412;
 
 absl::Status CannotJoin(const std::string& text) { return absl::FailedPreconditionError(text); }
 
@@ -46,6 +47,21 @@ absl::StatusOr<MemberVersions> AskVersions(peer::Transport& transport,
     if (versions.ok()) break;
   }
   return versions;
+}
+
+// The list of members does not tell who responds. A request for the stream of member `id`,
+// addressed to nobody, does: a member refuses its own id as the sender, and a peer's for the wrong
+// address.
+bool IsAnotherMemberAt(const std::string& url, const MemberOptions& options, uint64_t id,
+                       uint64_t cluster_id, peer::Transport& transport) {
+  const auto response = transport.Ask(url,
+                                      {.path = "/raft/stream/message/" + base::IdToHex(id),
+                                       .headers = {{"X-Server-Version", options.version},
+                                                   {"X-Etcd-Cluster-ID", base::IdToHex(cluster_id)},
+                                                   {"X-Raft-To", "0"}}},
+                                      kBootstrapCheckTimeout);
+  return response.ok() && response->status == kPreconditionFailed &&
+         response->body.starts_with("to field mismatch");
 }
 
 // All peer URLs of the others, sorted.
@@ -219,6 +235,7 @@ absl::Status CheckNotRunningElsewhere(const MemberOptions& options, const cluste
     for (const cluster::Member& member : remote->members) {
       // The db may be older than a change that gave the URL to another member.
       if (member.id != self.id || !has(member.peer_urls, url)) continue;
+      if (IsAnotherMemberAt(url, options, self.id, cluster_id, transport)) continue;
       return CannotJoin(fmt::format(
           "member {} is already running at {}, so {} is a copy of its data directory: to move "
           "the member, stop it and copy again; to add one, use `member add` and an empty directory",

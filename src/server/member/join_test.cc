@@ -241,6 +241,17 @@ TEST_F(JoinTest, ARunningCopyIsFoundAtAnyRecordedUrl) {
                              HasSubstr("member 5 is already running at http://b:2")));
 }
 
+TEST_F(JoinTest, AnotherMemberAtItsRecordedUrlIsNoCopy) {
+  const cluster::Member self{.id = 5, .peer_urls = {"http://b:1"}};
+  options.peer_urls = {"http://a:1"};
+  transport.table["http://b:1/members"] = transport.table["http://a:1/members"];
+  peer::Answer& stream = transport.table["http://b:1/raft/stream/message/5"];
+  stream = {.status = 404, .body = "error sender not found\n"};
+  EXPECT_FALSE(CheckNotRunningElsewhere(options, self, 0xc1, transport).ok());
+  stream = {.status = 412, .body = "to field mismatch\n"};
+  EXPECT_OK(CheckNotRunningElsewhere(options, self, 0xc1, transport));
+}
+
 TEST_F(JoinTest, OnlyAPeerOfTheSameClusterThatSawItServeStopsARestoredMember) {
   cluster::Membership::View view;
   view.members[5].peer_urls = {"http://b:1"};

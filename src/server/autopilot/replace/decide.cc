@@ -252,8 +252,9 @@ std::optional<Decision> CheckMayBegin(const Self& self, const Observation& seen,
 
 Journal WithPeers(Journal journal, const Self& self, const member::RemoteCluster& cluster) {
   journal.peer_urls.clear();
+  const cluster::Member* const own = self.FindIn(cluster);
   for (const cluster::Member& member : cluster.members) {
-    if (self.has_own_urls(member)) continue;
+    if (&member == own) continue;
     for (const std::string& url : member.peer_urls) {
       if (IsUsableUrl(url) && journal.peer_urls.size() < kPeerUrlsMax)
         journal.peer_urls.insert(url);
@@ -337,7 +338,12 @@ Decision DecideAsListed(const Self& self, const Observation& seen, const cluster
 }  // namespace
 
 const cluster::Member* Self::FindIn(const member::RemoteCluster& cluster) const {
-  const auto found = std::find_if(cluster.members.begin(), cluster.members.end(), has_own_urls);
+  auto found = std::ranges::find_if(cluster.members, has_own_urls);
+  if (found == cluster.members.end() && resolves_to_own_urls != nullptr) {
+    found = std::ranges::find_if(cluster.members, [this](const cluster::Member& member) {
+      return (member.name.empty() || member.name == name) && resolves_to_own_urls(member);
+    });
+  }
   return found == cluster.members.end() ? nullptr : &*found;
 }
 

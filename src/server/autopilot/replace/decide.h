@@ -32,7 +32,9 @@ struct OwnData {
 
 struct Self {
   std::string name;
-  std::function<bool(const cluster::Member&)> has_own_urls;
+  std::function<bool(const cluster::Member&)> has_own_urls;  // as text
+  // Whether URLs that are spelled differently lead here. It may wait for names, or be null.
+  std::function<bool(const cluster::Member&)> resolves_to_own_urls = nullptr;
   bool joins = false;          // --initial-cluster-state existing
   size_t initial_members = 0;  // in --initial-cluster
   size_t max_learners = 1;
@@ -45,7 +47,8 @@ struct Self {
   uint64_t new_wal_bytes = 0;            // what it begins with
   Journal journal;
 
-  // The member with this one's peer URLs, or null.
+  // The member with this one's peer URLs, or null. Names are resolved only if none has them as
+  // text, and only those of members that are not named differently.
   const cluster::Member* FindIn(const member::RemoteCluster& cluster) const;
 };
 

@@ -22,6 +22,7 @@ namespace pb = etcdserverpb;
 using Message = google::protobuf::MessageLite;
 
 constexpr base::Duration kPromptTimeout = std::chrono::milliseconds(300);
+constexpr base::Duration kViewPollInterval = std::chrono::milliseconds(5);
 constexpr base::Duration kReadTimeout = std::chrono::seconds(3);
 constexpr base::Duration kChangeTimeout = std::chrono::seconds(10);
 constexpr size_t kMembersBytesMax = 1 << 20;
@@ -47,24 +48,10 @@ class Remote final : public Others {
       : options_(std::move(options)), callers_(callers), interrupt_(interrupt) {}
 
   std::vector<PeerView> Views(const std::set<std::string>& peer_urls) override {
-    return ViewsWithin(kReadTimeout, peer_urls);
+    return AskPeerPorts(peer_urls, /*is_prompt=*/false);
   }
   std::vector<PeerView> PromptViews(const std::set<std::string>& peer_urls) override {
-    std::vector<PeerView> views = ViewsWithin(kPromptTimeout, peer_urls);
-    return views.empty() ? Views(peer_urls) : views;
-  }
-
-  std::vector<PeerView> ViewsWithin(base::Duration timeout,
-                                    const std::set<std::string>& peer_urls) const {
-    std::vector<std::future<absl::StatusOr<PeerView>>> calls;
-    for (const std::string& url : peer_urls)
-      calls.push_back(
-          std::async(std::launch::async, [this, &url, timeout] { return ViewAt(url, timeout); }));
-    std::vector<PeerView> views;
-    for (auto& call : calls) {
-      if (absl::StatusOr<PeerView> view = call.get(); view.ok()) views.push_back(*std::move(view));
-    }
-    return views;
+    return AskPeerPorts(peer_urls, /*is_prompt=*/true);
   }
 
   std::vector<PeerCall> RecentCalls() override { return callers_.Recent(); }
@@ -172,11 +159,39 @@ class Remote final : public Others {
     return response.grantedttl() > 0;
   }
 
-  absl::StatusOr<PeerView> ViewAt(const std::string& text, base::Duration timeout) const {
+  std::vector<PeerView> AskPeerPorts(const std::set<std::string>& urls, bool is_prompt) const {
+    const base::Duration begun = base::SystemClock().Monotonic();
+    net::Interrupt enough;
+    std::vector<std::future<absl::StatusOr<PeerView>>> calls;
+    calls.reserve(urls.size());
+    for (const std::string& url : urls) {
+      calls.push_back(
+          std::async(std::launch::async, [this, &url, &enough] { return ViewAt(url, enough); }));
+    }
+
+    std::vector<PeerView> views;
+    for (size_t ended = 0; ended < calls.size() && !interrupt_.is_set();) {
+      // Once half have failed, the others are no quorum.
+      const bool may_end = is_prompt && (!views.empty() || 2 * ended >= calls.size());
+      if (may_end && base::SystemClock().Monotonic() - begun >= kPromptTimeout) break;
+      for (auto& call : calls) {
+        if (!call.valid() || call.wait_for(kViewPollInterval) != std::future_status::ready)
+          continue;
+        ++ended;
+        if (absl::StatusOr<PeerView> view = call.get(); view.ok())
+          views.push_back(*std::move(view));
+      }
+    }
+    enough.Set();
+    std::ranges::sort(views, {}, &PeerView::url);
+    return views;
+  }
+
+  absl::StatusOr<PeerView> ViewAt(const std::string& text, const net::Interrupt& enough) const {
     ASSIGN_OR_RETURN(const base::Url url, base::ParseUrl(text));
     ASSIGN_OR_RETURN(net::HttpAnswer response,
-                     net::FetchOnce(url, {.target = "/members"}, options_.peer_client, timeout,
-                                    kMembersBytesMax, interrupt_));
+                     net::FetchOnce(url, {.target = "/members"}, options_.peer_client, kReadTimeout,
+                                    kMembersBytesMax, enough));
     ASSIGN_OR_RETURN(member::RemoteCluster cluster,
                      member::DecodeRemoteCluster(
                          {.status = response.head.status,

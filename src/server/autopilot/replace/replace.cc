@@ -74,12 +74,14 @@ uint64_t FullWalBytes(const member::MemberOptions& options) {
 
 Self SelfOf(const member::MemberOptions& options) {
   const auto has_own_urls = [&options](const cluster::Member& member) {
-    return std::is_permutation(member.peer_urls.begin(), member.peer_urls.end(),
-                               options.peer_urls.begin(), options.peer_urls.end()) ||
-           (options.same_urls && options.same_urls(options.peer_urls, member.peer_urls));
+    return std::ranges::is_permutation(member.peer_urls, options.peer_urls);
+  };
+  const auto resolves_to_own_urls = [&options](const cluster::Member& member) {
+    return options.same_urls && options.same_urls(options.peer_urls, member.peer_urls);
   };
   return {.name = options.name,
           .has_own_urls = has_own_urls,
+          .resolves_to_own_urls = resolves_to_own_urls,
           .joins = options.join_existing,
           .initial_members = options.initial_cluster.size(),
           .max_learners = options.max_learners,
@@ -222,6 +224,7 @@ class Replacer {
   void AskClientPorts(Observation* seen) {
     seen->quorum = AskQuorum(seen->views);
     if (!seen->quorum.ok()) return;
+    const cluster::Member* const own = self_.FindIn(seen->quorum->cluster);
     for (const cluster::Member& member : seen->quorum->cluster.members) {
       const auto is_its_view = [&](const PeerView& view) {
         return std::count(member.peer_urls.begin(), member.peer_urls.end(), view.url) > 0;
@@ -230,8 +233,7 @@ class Replacer {
         return others_.MemberIdAt(url).value_or(0) == member.id;
       };
       // A host that is down would only cost a timeout.
-      if ((self_.has_own_urls(member) ||
-           std::any_of(seen->views.begin(), seen->views.end(), is_its_view)) &&
+      if ((&member == own || std::any_of(seen->views.begin(), seen->views.end(), is_its_view)) &&
           std::any_of(member.client_urls.begin(), member.client_urls.end(), serves)) {
         seen->serving.insert(member.id);
       }
@@ -254,8 +256,9 @@ class Replacer {
     if (decision.step == Step::kAdd) return AddNewId(quorum);
     if (decision.step == Step::kDisarm) return DisarmOldId(quorum);
     GrantPromotionLease(quorum, self_.journal.pending()->new_id);
+    const cluster::Member* const own = self_.FindIn(quorum.cluster);
     for (const cluster::Member& member : quorum.cluster.members) {
-      if (!self_.has_own_urls(member)) others_to_join_.push_back(member.peer_urls);
+      if (&member != own) others_to_join_.push_back(member.peer_urls);
     }
     return absl::OkStatus();
   }

@@ -307,6 +307,14 @@ TEST_F(StartTest, FindsItselfUnderAnEquivalentUrl) {
   EXPECT_TRUE(Waits("member 1 is running elsewhere"));
 }
 
+TEST_F(StartTest, ResolvesNoNameOfAnotherMember) {
+  options_.same_urls = [](const UrlList&, const UrlList& listed) {
+    ADD_FAILURE() << "it resolves " << listed[0];
+    return false;
+  };
+  EXPECT_TRUE(Yields(StartKind::kJoin));
+}
+
 TEST_F(StartTest, SendsNothingToTheClientPortOfAnotherCluster) {
   options_.initial_cluster["m9"] = Started(9).peer_urls;
   others.other_views = {{"http://m9:2380", {kCluster + 1, {Started(9)}}}};

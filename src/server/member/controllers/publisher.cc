@@ -2,9 +2,11 @@
 
 #include <fmt/ranges.h>
 
+#include <algorithm>
 #include <memory>
 #include <string>
 #include <utility>
+#include <vector>
 
 #include "base/bytes.h"
 #include "base/log.h"
@@ -23,6 +25,27 @@ void Publisher::Tick(base::Duration now) {
     published_ ? PromoteSelf(now) : Publish(now);
   }
   MarkReadyIfDue();
+  if (!ready() && status.leader == raft::kNoNode && now >= next_warning_) WarnIfMoved(now);
+}
+
+// As text, since the resolver may be what is wrong.
+void Publisher::WarnIfMoved(base::Duration now) {
+  next_warning_ = now + std::chrono::seconds(30);
+  const auto view = context_.state.membership().view();
+  const cluster::Member* const self = view->Find(context_.id);
+  if (self == nullptr || std::ranges::is_permutation(self->peer_urls, context_.options.peer_urls))
+    return;
+  std::vector<std::string> stored;
+  for (const auto& [id, listed] : view->members)
+    stored.insert(stored.end(), listed.peer_urls.begin(), listed.peer_urls.end());
+  LOG_WARN(
+      "no leader: members call each other at their stored peer URLs, not at those of the flags",
+      {"stored-peer-urls", stored}, {"initial-advertise-peer-urls", context_.options.peer_urls},
+      {"hint",
+       "if the members have moved, give a majority its old addresses back, and move one at a "
+       "time with 'engramctl member update'. Or stop all, start the one with the newest data "
+       "once with --force-new-cluster, update its URL, and add the others with empty data "
+       "directories"});
 }
 
 void Publisher::WhenReady(absl::AnyInvocable<void()> done) {

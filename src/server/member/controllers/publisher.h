@@ -27,9 +27,11 @@ class Publisher final : public Controller {
   void OnOutcome(const absl::Status& outcome);
   void PromoteSelf(base::Duration now);
   void MarkReadyIfDue();
+  void WarnIfMoved(base::Duration now);
 
   const ControllerContext& context_;
   base::Duration next_attempt_ = base::Duration::min();
+  base::Duration next_warning_ = context_.Now() + context_.options.request_timeout();
   bool published_ = false;
   std::atomic<bool> ready_{false};
   std::vector<absl::AnyInvocable<void()>> waiting_;
