@@ -128,6 +128,10 @@ class Machine:
     def is_protected(self):
         return self.keeper_metric("engram_keeper_protected") == "1"
 
+    def backs_up(self):
+        """Also true with the store on the member's disk, which is not protected."""
+        return self.keeper_metric("engram_keeper_backing_up") == "1"
+
     def start_unit(self, name):
         """Starts a unit with its user, capabilities, settings and read-only file system. Of its sandbox, the seccomp filters are not applied."""
         file = next(path for folder in ("/etc", "/usr/lib") if (path := self.path(f"{folder}/systemd/system/{name}.service")).exists())

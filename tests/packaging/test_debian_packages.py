@@ -1,9 +1,9 @@
 """The Debian packages, in a bare Debian 12 and 13."""
 import hashlib
+import json
 import os
 import re
 import shutil
-import subprocess
 from pathlib import Path
 
 import pytest
@@ -85,7 +85,7 @@ def test_they_replace_the_packages_that_used_the_systems_libraries(debian, dist,
     debian.shell("apt-get update; apt-get install -y /old/*.deb")
     install, *set_up = blocks_of("docs/install.md", "Debian packages")
     follow(debian, "".join(set_up))
-    debian.units["engram-keeper"].wait_until("the cluster is protected", debian.is_protected)
+    debian.units["engram-keeper"].wait_until("the cluster is backed up", lambda: debian.backs_up() or debian.is_protected())
     debian.shut_down()
     debian.shell("echo ETCD_SNAPSHOT_COUNT=5000 >>/etc/engram/engram.env")
     before = tree(debian, *KEPT, "/etc/engram/engram.env")
@@ -100,12 +100,17 @@ def test_they_replace_the_packages_that_used_the_systems_libraries(debian, dist,
     debian.run("engram-keeper", "drill", "run")
 
 
-def test_the_readme_leads_to_a_protected_member_and_the_recovery_page_restores_it(debian, dist):
+def only_risk_is_the_disk(machine):
+    (status,) = json.loads(machine.run("engram-keeper", "status", "-o", "json"))
+    return [risk.split(",")[0] for risk in status["risks"]] == ["every store is on the member's disk"]
+
+
+def test_the_readme_leads_to_backups_and_the_recovery_page_restores_it(debian, dist):
     shutil.copytree(dist("deb"), debian.path("/build/dist"))
     debian.shell("apt-get update")  # as scripts/package has done on the reader's machine
     (install,) = blocks_of("README.md", "Engram")
     follow(debian, install)
-    debian.units["engram-keeper"].wait_until("the cluster is protected", debian.is_protected)
+    debian.units["engram-keeper"].wait_until("the cluster is backed up", debian.backs_up)
 
     endpoint = debian.localise("127.0.0.1:2379")
     engramctl(debian, endpoint, "put", "key", "backed up")
@@ -115,8 +120,7 @@ def test_the_readme_leads_to_a_protected_member_and_the_recovery_page_restores_i
     follow(debian, restore)
     assert engramctl(debian, endpoint, "get", "key") == "key\nbacked up\n"
     # The daemon reports the outage until its watch is back.
-    status = debian.command(["engram-keeper", "status", "--check"])
-    debian.units["engram-keeper"].wait_until("the cluster is protected again", lambda: subprocess.run(status, capture_output=True).returncode == 0, 60)
+    debian.units["engram-keeper"].wait_until("only the store's disk is a risk", lambda: only_risk_is_the_disk(debian), 60)
 
 
 def test_purging_unused_packages_leaves_nothing(installed):
@@ -128,10 +132,10 @@ def test_the_units_run_as_documented_and_upgrade_removal_and_purge_keep_data_and
     for block in blocks_of("docs/install.md", "Debian packages")[1:]:
         follow(installed, block)
     server, daemon = installed.processes
-    daemon.wait_until("the cluster is protected", installed.is_protected)
+    daemon.wait_until("the cluster is backed up", installed.backs_up)
     # The daemon takes this one, in folders that root's commands created.
     installed.run("engram-keeper", "backup")
-    installed.run("engram-keeper", "status", "--check")
+    assert only_risk_is_the_disk(installed)
     assert daemon.stop() == 0
     server.stop()
 

@@ -155,6 +155,10 @@ absl::Status LoadSource(const Invocation& invocation, Session* session) {
   RETURN_IF_ERROR(HasNoConfigFile(invocation) ? LoadFromStores(invocation, session)
                                               : LoadFromFile(flags, session));
   config::Config& config = session->config;
+  if (HasNoConfigFile(invocation)) {
+    // Only a keeper's own state directory says when it last verified.
+    for (config::Cluster& cluster : config.clusters) cluster.verify.every = base::Duration(0);
+  }
   const std::string_view verb = invocation.command->name;
   if (!session->words.empty() &&
       (HasSourceFlags(flags) || verb == "copy" || verb == "repair" || verb == "rewrap")) {

@@ -41,12 +41,9 @@ std::vector<std::string> StatusRow(const ops::StatusResult& status) {
     stores +=
         fmt::format("{}{} {}", stores.empty() ? "" : "  ", name, state == "down" ? "DOWN" : state);
   }
-  const std::optional<catalog::Object>& proven = summary.newest_proven;
   return {status.cluster,
           verdict.rpo.has_value() ? SpanText(*verdict.rpo) : "-",
-          proven.has_value()
-              ? fmt::format("{} rev {}", TimeText(proven->last_seen.to), proven->last_revision)
-              : "none",
+          verdict.proof,
           fmt::format("{}, {} gap{}", SpanText(summary.window),
                       summary.holes == 0 ? "no" : std::to_string(summary.holes),
                       summary.holes == 1 ? "" : "s"),
@@ -73,7 +70,7 @@ int RunStatus(const Invocation& invocation) {
 
   nlohmann::json json = nlohmann::json::array();
   std::vector<std::vector<std::string>> rows = {
-      {"CLUSTER", "RPO NOW", "NEWEST PROVEN POINT", "WINDOW", "STORES", "RETENTION", "STATE"}};
+      {"CLUSTER", "RPO NOW", "PROOF", "WINDOW", "STORES", "RETENTION", "STATE"}};
   std::string advice;
   std::vector<std::string> at_risk;
   int code = kOk;

@@ -132,7 +132,7 @@ class Host:
             "stores": [{"name": "store", "type": "file", "path": "/mnt/backups"}],
             "encryption": {"recipients": keys.recipients, "identity_file": f"{KEEPER}/identity"},
             "clusters": [{"name": "prod", "endpoints": [host.client_url for host in self.plane.members], "policy": "critical", "tls": tls,
-                          "bundle": {"paths": paths}}]}))
+                          "bundle": {"paths": paths}, "drill": {"every": "never"}, "verify": {"every": "never"}}]}))
 
 
 class Plane(contextlib.AbstractContextManager):

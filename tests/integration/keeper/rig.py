@@ -374,7 +374,9 @@ class Run:
 
 
 class Keeper:
-    """A configuration with its keys and stores, and the commands on it."""
+    """A configuration with its keys and stores, and the commands on it. Drills and verification are off, unless `cluster_more` has their section."""
+
+    self_checks = False  # True: a section that is left out has its default
 
     def __init__(self, folder, endpoints, tls=None, stores=1, segment=SEGMENT_SECONDS, full="1h", encryption=True, more="", cluster_more="",
                  policy_more=""):
@@ -423,6 +425,7 @@ class Keeper:
         if self.tls:
             lines.append(f"    tls: {{ca_file: {self.tls.ca}, cert_file: {self.tls.file('client.pem')}, key_file: {self.tls.file('client.key')}}}")
         lines += ["    " + line for line in self.cluster_more.splitlines()]
+        lines += [f"    {key}: {{every: never}}" for key in ("drill", "verify") if not self.self_checks and f"\n{key}:" not in f"\n{self.cluster_more}"]
         self.config.write_text("\n".join(lines) + "\n")
 
     def plain(self, *arguments, seconds=120):

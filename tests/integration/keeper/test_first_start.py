@@ -46,11 +46,12 @@ def s3(host, s3):
     return s3
 
 
-def test_two_commands_lead_to_a_protected_cluster(host):
+def test_a_backup_and_a_drill_lead_to_a_protected_cluster(host):
     printed = host.run("init", "--endpoints", host.r.member.endpoint + "/", "--store", "back ups/", "--dir", "my dir").out
     assert "recovery-kit" in printed and "recovery-identity" in printed and "SECRET" not in printed and "retention" not in printed
     backup = next(line for line in printed.splitlines() if line.endswith(" backup"))
     subprocess.run(backup.replace("engram-keeper", KEEPER, 1), shell=True, check=True, env=host.env, capture_output=True)
+    host.run("--config", "my dir/keeper.yaml", "drill", "run")
     status, = host.run("--config", "my dir/keeper.yaml", "status", "-o", "json").json
     assert status["protected"] and status["retention"]["every_seconds"] == 3600, status
 
@@ -66,6 +67,7 @@ def test_backups_resume_in_the_same_store_after_the_keeper_is_lost(host):
     host.run("init", "--endpoints", host.r.member.url, "--kit", "recovery-kit", "--dir", "new")
     configured = ["--config", "new/keeper.yaml"]
     host.run(*configured, "backup")
+    host.run(*configured, "drill", "run")
     host.run(*configured, "status", "--check")
     assert "use the newest kit" in host.run("get", "/a", "--kit", "recovery-kit").err
     unread = host.run(*configured, "verify", "--all", "--deep", code=KEY).out

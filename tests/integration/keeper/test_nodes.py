@@ -93,6 +93,7 @@ def test_one_command_a_node_gives_three_keepers_and_one_recovery_identity(r: Rig
         node.write_api_server(r, root=str(node.root))
         node.run("backup")
     for node in nodes:
+        node.run("drill", "run")
         node.run("status", "--check")
         node.run("verify", "--all", "--deep")
     for store in (shared, *(node.disk for node in nodes)):
@@ -120,6 +121,7 @@ def test_without_kubeadm_the_keys_go_in_a_file(r: Rig) -> None:
     shutil.copy(made["join_secret"], second.dir)
     second.join(made["join_command"], first)
     second.run("backup")
+    second.run("drill", "run")
     first.run("status", "--check")
     assert_restores(r, first, "--store", r.folder / "shared", "--identity", made["recovery_identity"], "--trusted-signer", made["signer"])
 
@@ -259,7 +261,7 @@ def test_the_daemon_finds_and_repairs_a_flipped_byte_in_a_month_old_snapshot(r: 
     snapshot, manifest, chunk = keeper.objects(0, "fulls")[0], keeper.objects(1, "manifests")[0], keeper.objects(1, "log")[0]
     r.client.put("/a", "2")
     keeper.ok("backup")
-    assert status_of(keeper)["protected"] and "verify: {every: 7d}" in keeper.ok("check").out
+    assert status_of(keeper)["protected"]
 
     right = flip(snapshot)
     flip(manifest)

@@ -184,7 +184,9 @@ def test_new_hosts_get_the_cluster_and_keepers_from_the_store_alone(new_plane):
     assert [check["name"] for check in report["checks"] if check["passed"]] == ["members", "keepers"]
     (signer,) = report["new_signers"]
     assert signer != plane.keys.signer and plane.recover(*flags)["action"] == "nothing"
-    wait_for("a keeper's verdict", lambda: plane.members[1].run("engram-keeper status --check").returncode == 0)
+    # These hosts share one file system with their store.
+    wait_for("a keeper's verdict", lambda: [risk.split(",")[0] for risk in json.loads(plane.members[1].sh("engram-keeper status -o json"))[0]["risks"]]
+             == ["every store is on the member's disk"])
 
     # Without the new signer, only the backups from before would be found.
     plane.put("/later")

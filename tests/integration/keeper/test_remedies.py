@@ -132,9 +132,53 @@ def test_drill_failed_and_annotated(r):
 @raises("kDrillOverdue", "kVerificationOverdue")
 def test_checks_overdue(r):
     r.keeper.configure(full="7d", cluster_more="verify: {every: 1h}\ndrill: {every: 1h}\nretention: {window: none}")
+    r.keeper.ok("drill", "run")
     shift_clock(r.keeper, 3 * 3600)
     follow(r.keeper, "the drill that is scheduled", all_end=False)
     follow(r.keeper, "the verification of store")
+
+
+@raises("kUntested")
+def test_no_drill_yet(r):
+    r.keeper.configure(self_checks=True)
+    follow(r.keeper, "no drill has passed yet")
+
+
+@raises("kStoresOnMemberDisk")
+def test_stores_on_the_members_disk(r, s3):
+    manifests = r.folder / "etc/manifests"
+    manifests.mkdir(parents=True)
+    (manifests / "etcd.yaml").write_text(json.dumps({"kind": "Pod", "spec": {"containers": [{"command": ["etcd", f"--data-dir={r.member.data_dir}"]}]}}))
+    r.keeper.configure(cluster_more=f"bundle: {{paths: [{r.folder}/etc]}}")
+    r.keeper.ok("backup")
+    assert "so it is not protected" in r.keeper.ok("check").out
+
+    def add_a_bucket():
+        # A keeper in a pod does not see the data directory.
+        (manifests / "etcd.yaml").write_text((manifests / "etcd.yaml").read_text().replace(str(r.member.data_dir), "/not/mounted"))
+        assert printed(r.keeper.ok("status").out, "on the member's disk")
+        r.keeper.env = {**os.environ, "AWS_ACCESS_KEY_ID": "tester", "AWS_SECRET_ACCESS_KEY": "not-a-secret"}
+        r.keeper.configure(stores=[*r.keeper.stores, {"name": "far", "type": "s3", "endpoint": s3.url, "bucket": "backups", "region": "us-east-1"}])
+    follow(r.keeper, "on the member's disk", "add a store", add_a_bucket)
+
+
+@raises("kClusterRefuses")
+@pytest.mark.parametrize("kind", ["engram", "etcd"])
+def test_password_changed(new_rig, kind):
+    r = new_rig(kind, segment=0)
+    for path, request in (("user/add", {"name": "root", "password": "new"}), ("role/add", {"name": "root"}),
+                          ("user/grant", {"user": "root", "role": "root"}), ("enable", {})):
+        r.client.call(f"/v3/auth/{path}", request)
+    password = r.folder / "password"
+    password.touch(0o600)
+    password.write_text("new")
+    r.keeper.configure(cluster_more=f"user: {{name: root, password_file: {password}}}")
+    r.keeper.ok("backup")
+    password.unlink()
+    assert "recover" not in r.keeper.fails(UNPROVEN, "status", "--check").out
+    password.touch(0o600)
+    password.write_text("old")
+    follow(r.keeper, "cannot log in", f"the password of user `root` in {password}", lambda: password.write_text("new"))
 
 
 @raises("kBundleOverdue")
@@ -264,6 +308,7 @@ def test_clock_set_under_a_daemon(r):
 def test_no_endpoints(r):
     status = ["status", f"--store={r.keeper.store(0)}", f"--trusted-signer={r.keeper.signer}"]
     assert printed(r.keeper.plain(*status).out, "is unknown") == [("the state of the cluster is unknown: give --endpoints", "")]
+    r.keeper.ok("drill", "run")
     assert r.keeper.plain(*status, "--check", f"--endpoints={r.member.url}").code == 0
 
 

@@ -80,23 +80,13 @@ def test_backups_without_a_daemon_include_bundles_and_an_old_one_is_a_risk(new_k
     assert risks(keeper) == "", "a daily `backup` is enough"
 
 
-def test_without_a_verify_section_the_age_of_a_bundle_does_not_count(new_keeper: NewKeeper, member: Any, files: Path) -> None:
-    keeper = new_keeper([member], segment=0, full="1d", cluster_more=f"bundle: {{paths: [{files}]}}")
-    keeper.ok("backup")
-    keeper.ok("bundle", "take")
-    shift_clock(keeper, 3 * DAY)
-    keeper.ok("backup")
-    assert risks(keeper) == ""
-    assert [one["kind"] for one in keeper.json("list")].count("bundle") == 1
-
-
-def test_a_scheduled_drill_that_passes_is_not_reported_as_failed(new_keeper: NewKeeper, member: Any) -> None:
+def test_a_drill_is_repeated_on_schedule(new_keeper: NewKeeper, member: Any) -> None:
     keeper = new_keeper([member], cluster_more=f"drill: {{every: 7d, server: {ENGRAM}}}")
     keeper.start()
-    keeper.stored()
+    wait_for("the first drill", lambda: keeper.metric("tested") == 1)
     restart(keeper, 7 * DAY)
     wait_for("the drill", lambda: "a drill passed" in keeper.log() or "a drill failed" in keeper.log())
-    assert [one["result"] for one in keeper.json("drill", "history")] == ["passed"]
+    assert [one["result"] for one in keeper.json("drill", "history")] == ["passed", "passed"]
     assert "a drill failed" not in keeper.log()
     assert keeper.metric("drill_success") == 1
 
@@ -106,7 +96,7 @@ def test_a_drill_that_failed_on_another_node_is_repeated(new_keeper: NewKeeper, 
     for keeper in (one, two):
         keeper.configure(stores=[store], sign=one.sign, recipients=one.recipients, identity=one.identity)
     one.start()
-    one.stored()
+    wait_for("the first drill", lambda: one.metric("tested") == 1)
     assert two.run("drill", "run", "--server", "/bin/false").code != 0
     assert "the last drill failed" in risks(one)
     restart(one, 600)
@@ -117,16 +107,14 @@ def test_a_drill_that_failed_on_another_node_is_repeated(new_keeper: NewKeeper, 
 def test_a_drill_that_takes_the_daemon_along_is_a_risk_and_not_repeated_at_once(new_keeper: NewKeeper, member: Any, tmp_path: Path) -> None:
     """When a container runs out of memory, all its processes are killed."""
     server, starts = tmp_path / "server", tmp_path / "starts"
-    server.write_text(f"#!/bin/sh\necho >>{starts}\nexec sleep 60\n")
+    server.write_text(f"#!/bin/sh\n[ $1 = --version ] && exit\necho >>{starts}\nexec sleep 60\n")
     server.chmod(0o755)
     keeper = new_keeper([member], cluster_more=f"drill: {{every: 7d, server: {server}}}")
     keeper.start()
-    keeper.stored()
-    restart(keeper, 7 * DAY)
     wait_for("the drill", starts.exists)
-    restart(keeper, 7 * DAY)
+    restart(keeper, 0)
     wait_for("the drill again, after an orderly stop", lambda: len(starts.read_text()) == 2)
-    assert "drill" not in risks(keeper)
+    assert "drill failed" not in risks(keeper)
 
     keeper.kill(signal.SIGKILL)
     keeper.start()
@@ -134,7 +122,7 @@ def test_a_drill_that_takes_the_daemon_along_is_a_risk_and_not_repeated_at_once(
     wait_for("the metric", lambda: keeper.metric("drill_success") == 0)
     keeper.ok("backup")
     assert len(starts.read_text()) == 2
-    restart(keeper, 7 * DAY + HOUR)
+    restart(keeper, HOUR)
     wait_for("the repetition", lambda: len(starts.read_text()) == 3)
 
 

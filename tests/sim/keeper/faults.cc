@@ -428,7 +428,9 @@ void RunRemedy(Scene& s, Machine& keeper, catalog::Remedy remedy) {
       if (keeper.daemon() != nullptr)
         OnKeeper(keeper, [&](const auto&) { return keeper.daemon()->TakeBundle(); });
       break;
-    case kDrill:  // the model has only the daemon's
+    case kDrill:
+      keeper.Drill();
+      keeper.Recover();
       s.world.Tick(keeper.config.clusters.front().drill.every);
       break;
     case kCheck:    // changes nothing

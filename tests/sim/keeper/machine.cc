@@ -4,9 +4,14 @@
 
 #include <utility>
 
+#include "agent/evidence.h"
 #include "base/check.h"
 #include "base/log.h"
+#include "base/sha256.h"
 #include "base/status.h"
+#include "base/time_text.h"
+#include "ledger/log.h"
+#include "repository/writer.h"
 
 namespace keeper_sim {
 
@@ -140,12 +145,43 @@ absl::StatusOr<std::shared_ptr<stores::Store>> Machine::OpenStore(const config::
   return opened;
 }
 
+agent::DrillResult Machine::Drill() {
+  const agent::DrillResult result{.began = clock.Wall(), .passed = site_.drills_pass};
+  // As in production, a drill whose report is lost does not count.
+  if (result.passed) StoreDrillReport(result.began).IgnoreError();
+  return result;
+}
+
+absl::Status Machine::StoreDrillReport(catalog::Time began) {
+  const config::Cluster& cluster = config.clusters.front();
+  ASSIGN_OR_RETURN(const auto backups, repository::Repository::Open(env(), config, cluster));
+  const agent::StoreSummary summary = agent::SummarizeStores(backups);
+  if (!summary.newest_snapshot.has_value()) return absl::NotFoundError("no snapshot");
+  ASSIGN_OR_RETURN(const std::string writer,
+                   repository::ProvenWriterId(env(), config, cluster, backups.readable()));
+  const ledger::Place place{
+      .cluster = cluster.name, .timeline = *summary.timeline, .writer = writer};
+  constexpr std::string_view kReport = "{}";
+  catalog::Object report;
+  report.kind = catalog::Kind::kDrill;
+  report.name = fmt::format("{}/drills/{}-{:08x}.json", place.Folder(), base::CompactUtc(began),
+                            env().random.Next() & 0xffffffff);
+  report.timeline = place.timeline;
+  report.writer = writer;
+  report.plain_bytes = report.stored_bytes = kReport.size();
+  report.plain_sha256 = report.stored_sha256 = base::DigestToHex(base::Sha256(kReport));
+  report.first_seen = report.last_seen = {began, began};
+  report.note = "passed";
+  report.tested = summary.tested.needed;
+  return backups.Put(std::move(report), stores::BytesContent(kReport));
+}
+
 void Machine::StartDaemon() {
   if (daemon_ != nullptr) return;
   drill_passed_.reset();
   const auto drill = [this](const config::Cluster&, agent::Scheduler&) {
     drill_passed_ = site_.drills_pass;
-    return std::optional(agent::DrillResult{.began = clock.Wall(), .passed = site_.drills_pass});
+    return std::optional(Drill());
   };
   auto created =
       agent::ClusterAgent::Create(env(), config, config.clusters.front(), {.run_drill = drill});

@@ -85,6 +85,8 @@ class Machine final : private repository::Backends, private repository::BundleHo
   void StopDaemon();
   // Runs the daemon's jobs that are due.
   void Step();
+  // Restores nothing. If drills pass, it stores a report for the present set-up.
+  agent::DrillResult Drill();
   // The result of the running daemon's last drill.
   std::optional<bool> drill_passed() const { return drill_passed_; }
 
@@ -102,6 +104,8 @@ class Machine final : private repository::Backends, private repository::BundleHo
   void ReplaceState(const State& state);
 
  private:
+  absl::Status StoreDrillReport(catalog::Time began);
+
   class MortalFiles;
   absl::Status Operate();
   void Die();

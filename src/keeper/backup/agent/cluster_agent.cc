@@ -138,7 +138,7 @@ class ClusterAgent::Impl {
     scheduler.Add({.step = [this] { return heartbeat_.Step(); }, .first_after = kPollEvery});
     scheduler.Add({.step = [this] { return std::max(roll_ups_.Step(), housekeeping_pause_min_); },
                    .first_after = roll_ups_.Resume()});
-    if (context.cluster.verify.value_or(config::Verify()).every > base::Duration(0)) {
+    if (context.cluster.verify.every > base::Duration(0)) {
       VerifyJob* const job = &verify_.emplace(context, monitor);
       scheduler.Add({.step = [job] { return job->Step(); },
                      .first_after = std::chrono::seconds(1),
@@ -184,6 +184,11 @@ absl::StatusOr<std::unique_ptr<ClusterAgent>> ClusterAgent::Create(repository::E
   ASSIGN_OR_RETURN(repository::WriterKeys keys, repository::LoadWriterKeys(env, config));
   auto impl = std::make_unique<Impl>(env, config, cluster, std::move(keys), std::move(options));
   RETURN_IF_ERROR(base::MakeDirectoriesDurably(env.files, impl->context.Dir(), 0700));
+  if (const absl::Status begun = BeginLastTested(env, config.state_dir, cluster.name);
+      !begun.ok()) {
+    LOG_WARN("cannot note whether the set-up is tested", {"cluster", cluster.name},
+             {"error", begun});
+  }
   return std::unique_ptr<ClusterAgent>(new ClusterAgent(std::move(impl)));
 }
 

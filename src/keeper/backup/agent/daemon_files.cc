@@ -13,6 +13,8 @@ namespace {
 
 constexpr std::string_view kProblemsFile = "problems.json";
 constexpr std::string_view kDrillFile = "drill.json";
+constexpr std::string_view kTestedFile = "tested.json";
+constexpr std::string_view kMemberDiskFile = "member-disk.json";
 constexpr std::string_view kVerifyFile = "verify.json";
 constexpr std::string_view kVerifiedByHandFile = "verified.json";
 constexpr std::string_view kRollUpsFile = "roll-ups.json";
@@ -42,6 +44,14 @@ std::optional<base::Duration> NanosecondsIn(const nlohmann::json& object, const 
   return count < 0 ? std::nullopt : std::optional(base::Duration(count));
 }
 
+std::set<std::string> TextsIn(const nlohmann::json& object, const char* name) {
+  std::set<std::string> texts;
+  for (const nlohmann::json& one : object.value(name, nlohmann::json::array())) {
+    if (one.is_string()) texts.insert(one.get<std::string>());
+  }
+  return texts;
+}
+
 }  // namespace
 
 absl::Status SaveProblems(repository::Environment env, const std::string& state_dir,
@@ -67,7 +77,7 @@ std::vector<std::string> LoadProblems(repository::Environment env, const std::st
 absl::Status SaveDrillRecord(repository::Environment env, const std::string& state_dir,
                              const std::string& cluster, const DrillRecord& record) {
   nlohmann::json out = nlohmann::json::object();
-  if (record.counted_from.has_value()) out["counted_from"] = record.counted_from->count();
+  out["tried"] = record.tried;
   if (record.running_since.has_value()) out["running_since"] = record.running_since->count();
   if (record.repetitions > 0) out["repetitions"] = record.repetitions;
   if (record.last.has_value()) {
@@ -81,8 +91,8 @@ absl::Status SaveDrillRecord(repository::Environment env, const std::string& sta
 DrillRecord LoadDrillRecord(repository::Environment env, const std::string& state_dir,
                             const std::string& cluster) {
   const nlohmann::json saved = LoadJsonFile(env, BesideState(state_dir, cluster, kDrillFile));
-  DrillRecord record{.counted_from = NanosecondsIn(saved, "counted_from"),
-                     .running_since = NanosecondsIn(saved, "running_since")};
+  DrillRecord record{.running_since = NanosecondsIn(saved, "running_since"),
+                     .tried = TextsIn(saved, "tried")};
   const nlohmann::json repetitions = saved.value("repetitions", nlohmann::json());
   if (repetitions.is_number_unsigned()) {
     record.repetitions = static_cast<int>(std::min<uint64_t>(repetitions.get<uint64_t>(), 100));
@@ -93,6 +103,37 @@ DrillRecord LoadDrillRecord(repository::Environment env, const std::string& stat
                    .passed = saved.value("passed", nlohmann::json()) == true};
   }
   return record;
+}
+
+absl::Status SaveLastTested(repository::Environment env, const std::string& state_dir,
+                            const std::string& cluster, catalog::Time at) {
+  return SaveJsonFile(env, BesideState(state_dir, cluster, kTestedFile), {{"at", at.count()}});
+}
+
+catalog::Time LoadLastTested(repository::Environment env, const std::string& state_dir,
+                             const std::string& cluster) {
+  return NanosecondsIn(LoadJsonFile(env, BesideState(state_dir, cluster, kTestedFile)), "at")
+      .value_or(catalog::Time(0));
+}
+
+absl::Status BeginLastTested(repository::Environment env, const std::string& state_dir,
+                             const std::string& cluster) {
+  if (base::Exists(env.files, BesideState(state_dir, cluster, kTestedFile)))
+    return absl::OkStatus();
+  const bool upgraded = base::Exists(env.files, StatePath(state_dir, cluster));
+  return SaveLastTested(env, state_dir, cluster, upgraded ? env.clock.Wall() : catalog::Time(0));
+}
+
+absl::Status SaveOnMemberDisk(repository::Environment env, const std::string& state_dir,
+                              const std::string& cluster, const std::set<std::string>& folders) {
+  const std::string path = BesideState(state_dir, cluster, kMemberDiskFile);
+  RETURN_IF_ERROR(base::MakeDirectoriesDurably(env.files, base::DirName(path), 0700));
+  return SaveJsonFile(env, path, {{"folders", folders}});
+}
+
+std::set<std::string> LoadOnMemberDisk(repository::Environment env, const std::string& state_dir,
+                                       const std::string& cluster) {
+  return TextsIn(LoadJsonFile(env, BesideState(state_dir, cluster, kMemberDiskFile)), "folders");
 }
 
 absl::Status SaveVerifyRecord(repository::Environment env, const std::string& state_dir,
@@ -137,7 +178,7 @@ absl::Status SaveVerifiedByHand(repository::Environment env, const std::string& 
 
 Schedules LoadSchedules(repository::Environment env, const std::string& state_dir,
                         const std::string& cluster) {
-  Schedules schedules{.drill = LoadDrillRecord(env, state_dir, cluster).counted_from};
+  Schedules schedules;
   for (const auto& [store, pass] : LoadVerifyRecord(env, state_dir, cluster)) {
     if (pass.counted_from.has_value()) schedules.verify[store] = *pass.counted_from;
   }

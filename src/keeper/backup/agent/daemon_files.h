@@ -4,6 +4,7 @@
 
 #include <map>
 #include <optional>
+#include <set>
 #include <string>
 #include <vector>
 
@@ -23,15 +24,31 @@ std::vector<std::string> LoadProblems(repository::Environment env, const std::st
                                       const std::string& cluster);
 
 struct DrillRecord {
-  std::optional<catalog::Time> counted_from;  // the next scheduled drill is due an interval later
   std::optional<DrillResult> last;
   std::optional<catalog::Time> running_since;  // a drill that has no result yet
-  int repetitions = 0;                         // how often the pause after a failure has grown
+  int repetitions = 0;                         // how often the pause has grown
+  SetUp tried;                                 // the set-up that the last drill was for
 };
 absl::Status SaveDrillRecord(repository::Environment env, const std::string& state_dir,
                              const std::string& cluster, const DrillRecord& record);
 DrillRecord LoadDrillRecord(repository::Environment env, const std::string& state_dir,
                             const std::string& cluster);
+
+// When the daemon last saw a passed drill for the set-up of that time. 0: never.
+absl::Status SaveLastTested(repository::Environment env, const std::string& state_dir,
+                            const std::string& cluster, catalog::Time at);
+catalog::Time LoadLastTested(repository::Environment env, const std::string& state_dir,
+                             const std::string& cluster);
+// Creates that record, before the state file is first written. The state of a release without it
+// counts as tested until now, so that an upgrade keeps its verdict while the first drill runs.
+absl::Status BeginLastTested(repository::Environment env, const std::string& state_dir,
+                             const std::string& cluster);
+
+// The stores' directories that were found on the member's disk; see member_disk.h.
+absl::Status SaveOnMemberDisk(repository::Environment env, const std::string& state_dir,
+                              const std::string& cluster, const std::set<std::string>& folders);
+std::set<std::string> LoadOnMemberDisk(repository::Environment env, const std::string& state_dir,
+                                       const std::string& cluster);
 
 // How far the daemon has read back one store.
 struct VerifyPass {
@@ -51,7 +68,7 @@ VerifyRecord LoadVerifyRecord(repository::Environment env, const std::string& st
 absl::Status SaveVerifiedByHand(repository::Environment env, const std::string& state_dir,
                                 const std::string& cluster, const std::vector<std::string>& stores);
 
-// From the three records above.
+// From the two records above.
 Schedules LoadSchedules(repository::Environment env, const std::string& state_dir,
                         const std::string& cluster);
 

@@ -6,6 +6,7 @@
 #include <utility>
 
 #include "agent/daemon_files.h"
+#include "agent/evidence.h"
 #include "base/log.h"
 #include "base/status.h"
 #include "catalog/coverage.h"
@@ -15,7 +16,7 @@ namespace agent {
 namespace {
 
 constexpr base::Duration kAskClusterEvery = std::chrono::seconds(5);
-constexpr base::Duration kAskClusterTimeout = std::chrono::seconds(3);
+constexpr base::Duration kSaveTestedEvery = std::chrono::minutes(1);
 // A store's listing may lag behind its uploads.
 constexpr base::Duration kListedWithin = std::chrono::seconds(15);
 // No deadline ends a system call on a dead NFS mount. A reading of the stores is overdue after
@@ -104,25 +105,6 @@ base::Duration PauseAfterReading(base::Duration took, bool settled, base::Durati
                  : std::clamp<base::Duration>(pause, seconds(2), minutes(5));
 }
 
-absl::StatusOr<capture::HistoryMark> AskCluster(repository::Environment env,
-                                                const config::Cluster& cluster,
-                                                const capture::ExpectedHistory& expected,
-                                                std::unique_ptr<capture::Cluster>* opened) {
-  if (*opened == nullptr) {
-    ASSIGN_OR_RETURN(*opened, repository::OpenCluster(env, cluster));
-  }
-  (*opened)->Expect(expected);
-  return (*opened)->Now(kAskClusterTimeout);
-}
-
-std::vector<std::string> NamesOfUnopened(const std::vector<repository::OpenedStore>& stores) {
-  std::vector<std::string> names;
-  for (const repository::OpenedStore& store : stores) {
-    if (store.store == nullptr) names.push_back(store.name);
-  }
-  return names;
-}
-
 Monitor::Monitor(const Context& context, TimelineTracker& tracker, WorkSharing& sharing,
                  std::function<AgentState()> state)
     : context_(context), tracker_(tracker), sharing_(sharing), state_(std::move(state)) {
@@ -139,44 +121,42 @@ base::Duration Monitor::Step() {
 
   const base::Duration now = clock.Monotonic();
   const base::Duration cost = CostOfReading(read_took_, context_.cluster.policy, before.state);
-  const bool read =
+  bool read =
       !read_at_.has_value() ||
       now - *read_at_ >= PauseAfterReading(cost, before.verdict.Protected(), *read_at_ - event_at_);
+  {
+    const base::MutexLock lock(mutex_);
+    read = read || reading_began_ < reading_wanted_since_;
+  }
   if (!read && now < call_at_) return kStepEvery;
-  absl::StatusOr<StoreSummary> stores;
+  absl::StatusOr<StoreSummary> summary = stores();
   if (read) {
     {
       const base::MutexLock lock(mutex_);
       reading_due_ = now + kReadingAllowance + kReadingAllowanceFactor * read_took_;
     }
-    stores = ReadStores();
+    summary = ReadStores();
     read_at_ = clock.Monotonic();
     read_took_ = clock.Monotonic() - now;
   }
   if (context_.scheduler.stopping()) return kStepEvery;
-  absl::StatusOr<capture::HistoryMark> cluster =
-      AskCluster(context_.env, context_.cluster, tracker_.expected(), &opened_);
+  Evidence evidence =
+      GatherEvidence(context_.backups, std::move(summary), tracker_.expected(), &opened_);
   call_at_ = clock.Monotonic() + kAskClusterEvery;
-  Schedules schedules;
-  if (context_.cluster.verify.has_value()) {
-    schedules = LoadSchedules(context_.env, context_.config.state_dir, context_.cluster.name);
-  }
 
   const base::MutexLock lock(mutex_);
-  evidence_.cluster = std::move(cluster);
-  evidence_.schedules = std::move(schedules);
+  evidence_ = std::move(evidence);
   if (!read) return kStepEvery;
   reading_due_.reset();
-  if (stores.ok()) {
+  reading_began_ = now;
+  if (evidence_.stores.ok()) {
     stores_lost_data_ =
-        before.state.uncovered_for.has_value() && LacksNewestData(*stores, before.state);
+        before.state.uncovered_for.has_value() && LacksNewestData(*evidence_.stores, before.state);
   }
-  evidence_.stores = std::move(stores);
   return kStepEvery;
 }
 
 absl::StatusOr<StoreSummary> Monitor::ReadStores() {
-  const repository::Environment& env = context_.env;
   const std::shared_ptr<ActiveTimeline> timeline = tracker_.current();
   const int64_t due_revision = timeline != nullptr ? TakeDueRevision(timeline->id()) : 0;
   ASSIGN_OR_RETURN(
@@ -184,8 +164,8 @@ absl::StatusOr<StoreSummary> Monitor::ReadStores() {
       context_.backups.Read({.mark_missing = true, .cancelled = &context_.scheduler.stopping()}));
   const ledger::Catalog& known = stored.catalog();
   tracker_.Observe(known.inventory);
-  StoreSummary summary = Summarize(context_.cluster, known, NamesOfUnopened(stored.stores()),
-                                   env.clock.Wall(), context_.config.encryption.recipients);
+  StoreSummary summary = SummarizeStores(stored);
+  NoteTested(summary);
   if (timeline != nullptr) {
     sharing_.OnStoresRead(stored, *timeline);
     RequestSufficientSnapshot(summary, *timeline);
@@ -214,6 +194,20 @@ void Monitor::NoteEvent(const AgentReport& now) {
       last.verdict.Protected() || last.state.last_full_name != now.state.last_full_name;
   if (last.state.timeline != now.state.timeline || (!now.verdict.Protected() && news_of_risk)) {
     event_at_ = context_.env.clock.Monotonic();
+  }
+}
+
+void Monitor::NoteTested(const StoreSummary& summary) {
+  const base::Clock& clock = context_.env.clock;
+  if (!summary.tested.at.has_value()) return;
+  if (tested_saved_at_.has_value() && clock.Monotonic() - *tested_saved_at_ < kSaveTestedEvery)
+    return;
+  tested_saved_at_ = clock.Monotonic();
+  const absl::Status saved =
+      SaveLastTested(context_.env, context_.config.state_dir, context_.cluster.name, clock.Wall());
+  if (!saved.ok()) {
+    LOG_WARN("cannot note that the set-up is tested", {"cluster", context_.cluster.name},
+             {"error", saved});
   }
 }
 
@@ -254,6 +248,7 @@ AgentReport Monitor::report() {
   {
     const base::MutexLock lock(mutex_);
     evidence = evidence_;
+    if (own_drill_.has_value()) evidence.scheduled_drill = own_drill_;
     reading_overdue = reading_due_.has_value() && context_.env.clock.Monotonic() > *reading_due_;
     if (!stores_lost_data_) evidence.daemon_rpo = state.uncovered_for;
   }
@@ -283,14 +278,21 @@ bool Monitor::SeesDamagedCopies() {
   return evidence_.stores.ok() && evidence_.stores->copies_damaged > 0;
 }
 
-std::optional<DrillResult> Monitor::last_drill() {
+absl::StatusOr<StoreSummary> Monitor::stores() {
   const base::MutexLock lock(mutex_);
-  return JudgeDrill(evidence_, context_.env.clock.Wall());
+  return evidence_.stores;
+}
+
+bool Monitor::HasReadSince(base::Duration time) {
+  const base::MutexLock lock(mutex_);
+  reading_wanted_since_ = time;
+  return reading_began_ >= time;
 }
 
 void Monitor::OnDrill(const DrillResult& result) {
   const base::MutexLock lock(mutex_);
-  evidence_.scheduled_drill = result;
+  own_drill_ = result;
+  reading_wanted_since_ = context_.env.clock.Monotonic();
 }
 
 }  // namespace agent

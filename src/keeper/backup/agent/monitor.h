@@ -1,5 +1,5 @@
-// Keeps the evidence for the daemon's verdict on one cluster current: it reads the stores as
-// `status` does, and calls the cluster. Step() and Finish() from one thread, the rest from any.
+// Keeps the evidence for the daemon's verdict on one cluster current, and decides how often
+// the stores are read for it. Step() and Finish() from one thread, the rest from any.
 #pragma once
 
 #include <functional>
@@ -19,14 +19,6 @@
 #include "repository/setup.h"
 
 namespace agent {
-
-// The cluster's part of the evidence. `expected` as for capture::Cluster::Expect. `*opened` is
-// opened where it is null.
-absl::StatusOr<capture::HistoryMark> AskCluster(repository::Environment env,
-                                                const config::Cluster& cluster,
-                                                const capture::ExpectedHistory& expected,
-                                                std::unique_ptr<capture::Cluster>* opened);
-std::vector<std::string> NamesOfUnopened(const std::vector<repository::OpenedStore>& stores);
 
 // A bucket bills a reading however fast it is. So it counts as slow enough to be repeated only once
 // in a snapshot's interval.
@@ -57,13 +49,17 @@ class Monitor {
   AgentReport report();
   // Whether a copy is damaged or missing that another store has.
   bool SeesDamagedCopies();
-  std::optional<DrillResult> last_drill();
+  absl::StatusOr<StoreSummary> stores();
+  // Whether the last reading of the stores began after that time of the steady clock. If not, the
+  // next step reads them.
+  bool HasReadSince(base::Duration time);
   void OnDrill(const DrillResult& result);
 
  private:
   absl::StatusOr<StoreSummary> ReadStores();
   void RequestSufficientSnapshot(const StoreSummary& summary, ActiveTimeline& timeline);
   void NoteEvent(const AgentReport& now);
+  void NoteTested(const StoreSummary& summary);
   void NoteDelivered(const AgentState& state);
   int64_t TakeDueRevision(const catalog::Timeline& timeline);
   void PublishProblems(const std::vector<std::string>& problems);
@@ -83,6 +79,7 @@ class Monitor {
   std::unique_ptr<capture::Cluster> opened_;
   std::optional<std::vector<std::string>> published_;  // none: the file is an earlier process's
   base::Duration published_at_{0};
+  std::optional<base::Duration> tested_saved_at_;
   // How far a store had the archive at a time when it had all snapshots.
   struct Delivered {
     catalog::Timeline timeline;
@@ -93,6 +90,10 @@ class Monitor {
 
   base::Mutex mutex_;
   Evidence evidence_ ABSL_GUARDED_BY(mutex_);
+  std::optional<DrillResult> own_drill_ ABSL_GUARDED_BY(mutex_);  // it may not have been saved
+  // By the steady clock.
+  std::optional<base::Duration> reading_began_ ABSL_GUARDED_BY(mutex_);
+  std::optional<base::Duration> reading_wanted_since_ ABSL_GUARDED_BY(mutex_);
   // The stores lacked what the daemon had put there, so its own measure of the RPO is void.
   bool stores_lost_data_ ABSL_GUARDED_BY(mutex_) = false;
   // By the steady clock: when the reading of the stores that is under way counts as hung.

@@ -33,6 +33,11 @@ constexpr base::Duration kSegmentUnderWay = std::chrono::minutes(1);
 
 constexpr base::Duration kUploadAllowance = std::chrono::seconds(10);
 
+// After an upgrade or a change of the set-up, the daemon has so long to pass a drill.
+constexpr base::Duration kLastVerdictHolds = std::chrono::hours(1);
+// A keeper that stored nothing for two intervals of snapshots, or for this long, takes no turn.
+constexpr base::Duration kAtWorkWithinMax = std::chrono::hours(1);
+
 // A scheduled check may be late by one interval, within these bounds.
 constexpr base::Duration kOverdueGraceMin = std::chrono::hours(1);
 constexpr base::Duration kOverdueGraceMax = std::chrono::hours(24);
@@ -152,6 +157,42 @@ std::optional<Risk> BundleAgeRisk(const config::Cluster& cluster,
               any ? "the next bundle is overdue" : "there is no bundle",
               "",
               {Remedy::kTakeBundle}};
+}
+
+// A keeper without `bundle.paths` answers only for the keys, which any keeper's bundle may have.
+std::vector<Risk> RisksOfBundles(const config::Cluster& cluster,
+                                 const catalog::Inventory& inventory,
+                                 const std::optional<catalog::Object>& snapshot,
+                                 catalog::Time now) {
+  const bool takes_bundles = !cluster.bundle.paths.empty();
+  std::vector<Risk> risks;
+  for (Risk& risk : catalog::BundleRisks(inventory, snapshot.has_value() ? &*snapshot : nullptr,
+                                         cluster.bundle.every, now)) {
+    const bool of_key = risk.kind == RiskKind::kBundleLacksKey;
+    if (of_key) {
+      risk.advice = "if you keep it elsewhere, set `encryption_key_elsewhere: true`; otherwise " +
+                    risk.advice;
+    }
+    if (of_key ? !cluster.encryption_key_elsewhere : takes_bundles)
+      risks.push_back(std::move(risk));
+  }
+  if (!takes_bundles) return risks;
+  if (const auto age = BundleAgeRisk(cluster, inventory, now)) risks.push_back(*age);
+  return risks;
+}
+
+// Keepers take their turns in the order of their ids.
+size_t KeepersBefore(const config::Policy& policy, const ledger::Catalog& known,
+                     const catalog::Timeline& timeline, catalog::Time now) {
+  const base::Duration within = std::min(2 * policy.full_every, kAtWorkWithinMax);
+  std::set<std::string> before;
+  for (const catalog::Object& o : known.inventory.objects) {
+    if (o.timeline == timeline && *o.writer < known.own_writer &&
+        std::chrono::abs(now - o.last_seen.to) < within) {
+      before.insert(*o.writer);
+    }
+  }
+  return before.size();
 }
 
 void SummarizeDelivered(const ledger::Catalog& known, const catalog::Timeline& timeline,
@@ -286,6 +327,12 @@ void JudgeSufficiency(const StoreSummary& stores, std::vector<Risk>* risks) {
                       "restart them, and run",
                       {Remedy::kBackup}});
   }
+  if (stores.on_member_disk) {
+    risks->push_back({RiskKind::kStoresOnMemberDisk,
+                      "every store is on the member's disk, and would be lost with it",
+                      "add a store on another disk or in a bucket, and run",
+                      {Remedy::kCopy}});
+  }
   // These have risks of their own, which say more.
   if (stores.copies_missing > 0 || !stores.unreadable.empty()) return;
   for (const std::string& store : found.lagging_stores) {
@@ -347,41 +394,93 @@ void JudgeStores(const StoreSummary& stores, std::vector<Risk>* risks) {
   }
 }
 
-// Requires `evidence.stores`. Without the section `verify`, what is overdue is no risk.
-void JudgeSchedules(const config::Cluster& cluster, const Evidence& evidence, catalog::Time now,
-                    Verdict* verdict) {
-  const auto past = [&](std::optional<catalog::Time> time) {
-    return time.has_value() && !IsInFuture(*time, now) ? time : std::nullopt;
-  };
-  // A check that never ran has been due since there is something to check.
-  const auto overdue = [&](std::optional<catalog::Time> last, base::Duration every) {
-    if (!last.has_value()) last = evidence.stores->oldest_snapshot_at;
-    return last.has_value() && IsOverdue(*last, every, now);
-  };
+std::string ProofText(const config::Cluster& cluster, const StoreSummary& stores,
+                      catalog::Time now) {
+  const Tested& tested = stores.tested;
+  if (!tested.at.has_value()) {
+    if (cluster.drill.every == base::Duration(0)) return "untested: drills are off";
+    return tested.lacking.empty() ? "untested: no drill yet" : "untested: the set-up has changed";
+  }
+  const char* what = "restored, no server started";
+  if (tested.by_drill.contains(kServerStarted)) what = "restored and served";
+  if (tested.by_drill.contains(kApiServerStarted)) what = "restored, read by kube-apiserver";
+  const bool key_untested =
+      cluster.encryption_key_elsewhere && !stores.newest_snapshot->encryptions->empty();
+  return fmt::format("drill {} ago: {}{}",
+                     text::SpanText(std::max(base::Duration(0), now - *tested.at)), what,
+                     key_untested ? "; key kept elsewhere" : "");
+}
 
-  std::optional<catalog::Time> drilled = past(evidence.schedules.drill);
-  if (verdict->drill.has_value()) drilled = std::max(drilled, past(verdict->drill->began));
-  verdict->drill_overdue = overdue(drilled, cluster.drill.every);
-  if (!cluster.verify.has_value()) return;
+// Requires `evidence.stores`, and the last drill in the verdict.
+void JudgeTested(const config::Cluster& cluster, const Evidence& evidence, catalog::Time now,
+                 Verdict* verdict) {
+  const Tested& tested = evidence.stores->tested;
+  const base::Duration every = cluster.drill.every;
+  verdict->drill_overdue = tested.at.has_value() && IsOverdue(*tested.at, every, now);
+  if (verdict->drill.has_value() && !verdict->drill->passed) return;
+  verdict->tested = tested.at.has_value();
+  verdict->proof = ProofText(cluster, *evidence.stores, now);
   if (verdict->drill_overdue) {
     verdict->risks.push_back({RiskKind::kDrillOverdue,
                               fmt::format("the drill that is scheduled every {} is overdue",
-                                          config::DurationText(cluster.drill.every)),
+                                          config::DurationText(every)),
                               "",
                               {Remedy::kDrill}});
   }
+  const bool last_verdict_holds = evidence.last_tested != catalog::Time(0) &&
+                                  !IsInFuture(evidence.last_tested, now) &&
+                                  now - evidence.last_tested < kLastVerdictHolds;
+  if (verdict->tested || every == base::Duration(0) || last_verdict_holds) return;
+  // Without a restore point there is nothing to drill, and that is a risk of its own.
+  if (!evidence.stores->restorable_until.has_value()) return;
+  verdict->risks.push_back({RiskKind::kUntested,
+                            tested.lacking.empty() ? "no drill has passed yet"
+                                                   : "no drill has passed with " + tested.lacking,
+                            "wait for the daemon's, or run",
+                            {Remedy::kDrill}});
+}
+
+// Requires `evidence.stores`.
+void JudgeVerification(const config::Cluster& cluster, const Evidence& evidence, catalog::Time now,
+                       Verdict* verdict) {
   for (const std::string& store : cluster.stores) {
-    const auto found = evidence.schedules.verify.find(store);
-    const bool known = found != evidence.schedules.verify.end();
-    if (!overdue(known ? past(found->second) : std::nullopt, cluster.verify->every)) continue;
+    // A verification that never ran has been due since there is something to verify.
+    std::optional<catalog::Time> last = evidence.stores->oldest_snapshot_at;
+    if (const auto found = evidence.schedules.verify.find(store);
+        found != evidence.schedules.verify.end() && !IsInFuture(found->second, now)) {
+      last = found->second;
+    }
+    if (!last.has_value() || !IsOverdue(*last, cluster.verify.every, now)) continue;
     verdict->verification_overdue = true;
     verdict->risks.push_back(
         {RiskKind::kVerificationOverdue,
          fmt::format("the verification of store {} that is scheduled every {} is overdue", store,
-                     config::DurationText(cluster.verify->every)),
+                     config::DurationText(cluster.verify.every)),
          "see the daemon's log, or run",
          {Remedy::kVerify}});
   }
+}
+
+// A member that refuses the keeper is running, so `recover` would be the wrong advice.
+Risk RiskOfNoResponse(const config::Cluster& cluster, const absl::Status& why) {
+  // etcd reports a wrong password as InvalidArgument.
+  if (!absl::IsInvalidArgument(why) && !absl::IsUnauthenticated(why) &&
+      !absl::IsPermissionDenied(why)) {
+    return {RiskKind::kClusterSilent,
+            fmt::format("the cluster does not respond: {}", base::Message(why)),
+            "start its members, or run",
+            {Remedy::kRecover}};
+  }
+  std::string advice = "correct `user` or `tls` in the configuration";
+  if (cluster.user.has_value()) {
+    const std::string& where = cluster.user->password.where;
+    advice = fmt::format("correct the password of user `{}` in {}, or that user's roles",
+                         cluster.user->name, where.empty() ? "`password_command`" : where);
+  }
+  return {RiskKind::kClusterRefuses,
+          fmt::format("the keeper cannot log in to the cluster: {}", base::Message(why)),
+          advice + ", and run",
+          {Remedy::kCheck}};
 }
 
 }  // namespace
@@ -433,13 +532,10 @@ StoreSummary Summarize(const config::Cluster& cluster, const ledger::Catalog& kn
     summary.last_good = alarm->last_good;
   }
   SummarizeObjects(cluster, known, now, &summary);
-  if (!cluster.bundle.paths.empty()) {
-    summary.bundle_risks = catalog::BundleRisks(
-        inventory, summary.newest_snapshot ? &*summary.newest_snapshot : nullptr,
-        cluster.bundle.every, now);
-    const auto age =
-        cluster.verify.has_value() ? BundleAgeRisk(cluster, inventory, now) : std::nullopt;
-    if (age.has_value()) summary.bundle_risks.push_back(*age);
+  summary.bundle_risks = RisksOfBundles(cluster, inventory, summary.newest_snapshot, now);
+  if (const std::optional<catalog::Object>& newest = summary.newest_snapshot; newest.has_value()) {
+    summary.tested = FindTested(known, *newest, cluster.stores, now + kClockSkewMax);
+    summary.keepers_before = KeepersBefore(cluster.policy, known, newest->timeline, now);
   }
   summary.drill = LastDrill(inventory, now);
   return summary;
@@ -467,11 +563,7 @@ Verdict Judge(const config::Cluster& cluster, const Evidence& evidence, catalog:
     risks.push_back(
         {RiskKind::kClusterUnknown, "the state of the cluster is unknown", "give --endpoints"});
   } else if (!evidence.cluster.ok()) {
-    risks.push_back(
-        {RiskKind::kClusterSilent,
-         fmt::format("the cluster does not respond: {}", base::Message(evidence.cluster.status())),
-         "start its members, or run",
-         {Remedy::kRecover}});
+    risks.push_back(RiskOfNoResponse(cluster, evidence.cluster.status()));
   } else if (!evidence.cluster->quorum) {
     risks.push_back({RiskKind::kQuorumLost,
                      "the cluster has no quorum",
@@ -485,13 +577,18 @@ Verdict Judge(const config::Cluster& cluster, const Evidence& evidence, catalog:
   }
 
   verdict.drill = JudgeDrill(evidence, now);
+  verdict.proof = "unknown";
   if (verdict.drill.has_value() && !verdict.drill->passed) {
+    verdict.proof = "the last drill failed";
     risks.push_back({RiskKind::kDrillFailed,
                      "the last drill failed",
                      "to see why, and again once that is fixed, run",
                      {Remedy::kDrill}});
   }
-  if (evidence.stores.ok()) JudgeSchedules(cluster, evidence, now, &verdict);
+  if (evidence.stores.ok()) {
+    JudgeTested(cluster, evidence, now, &verdict);
+    JudgeVerification(cluster, evidence, now, &verdict);
+  }
   // An outage only makes retention wait.
   if (std::string text = maintenance::ClockText(evidence.clock, cluster.retention);
       !text.empty() && !evidence.clock.while_away) {
@@ -505,6 +602,12 @@ Verdict Judge(const config::Cluster& cluster, const Evidence& evidence, catalog:
                      {Remedy::kCheck}});
   }
   return verdict;
+}
+
+bool Verdict::BacksUp() const {
+  return std::ranges::all_of(risks, [](const Risk& risk) {
+    return risk.kind == RiskKind::kUntested || risk.kind == RiskKind::kStoresOnMemberDisk;
+  });
 }
 
 std::vector<std::string> Verdict::Sentences() const {

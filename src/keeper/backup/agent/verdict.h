@@ -4,8 +4,8 @@
 // Protected means that there is no risk: the stores can restore a time that is recent enough for
 // the policy, with one store and one identity; every store answers and has its copies, the newest
 // snapshot is intact and not suspect, the cluster has a quorum and continues the history that was
-// backed up, and the last drill did not fail. No scheduled drill or verification is overdue. What
-// is not known is a risk.
+// backed up. A drill has passed with the present set-up (set_up.h), and the last one did not fail.
+// No drill, verification or bundle is overdue. What is not known is a risk.
 #pragma once
 
 #include <cstddef>
@@ -16,6 +16,7 @@
 #include <vector>
 
 #include "absl/status/statusor.h"
+#include "agent/set_up.h"
 #include "agent/sufficiency.h"
 #include "capture/timeline.h"
 #include "catalog/breaks.h"
@@ -58,6 +59,9 @@ struct StoreSummary {
   bool alarm_awaits_snapshot = false;  // it cannot be accepted yet
   std::optional<catalog::GoodPoint> last_good;
   std::optional<DrillResult> drill;
+  Tested tested;
+  size_t keepers_before = 0;    // other keepers at work whose turn to drill comes first
+  bool on_member_disk = false;  // every store is; see member_disk.h
   size_t holes = 0;
   size_t copies_missing = 0;      // of objects that another store has
   size_t copies_damaged = 0;      // of those, the ones that were there
@@ -72,9 +76,8 @@ StoreSummary Summarize(const config::Cluster& cluster, const ledger::Catalog& kn
                        const std::vector<std::string>& unopened, catalog::Time now,
                        const std::vector<std::string>& recipients = {});
 
-// When the daemon last completed each of its checks, or began to schedule it.
+// When the daemon last completed a verification, or began to schedule it.
 struct Schedules {
-  std::optional<catalog::Time> drill;
   std::map<std::string, catalog::Time> verify;  // by store
 };
 
@@ -89,6 +92,7 @@ struct Evidence {
   std::optional<base::Duration> daemon_rpo;
   std::vector<std::string> daemon_problems;
   std::optional<DrillResult> scheduled_drill;  // which may have failed before it had a report
+  catalog::Time last_tested{0};                // see LoadLastTested
   Schedules schedules;
   maintenance::ClockState clock;
 };
@@ -100,12 +104,15 @@ struct Verdict {
   bool suspect = false;  // the history broke, or a snapshot is suspect
   bool quorum = false;
   std::optional<DrillResult> drill;  // the last one
-  // The last two are risks only with the section `verify`.
+  bool tested = false;               // a drill has passed with the present set-up
+  std::string proof;                 // in a few words: "drill 2 d ago: restored and served"
   bool restore_point_overdue = false;
   bool drill_overdue = false;
   bool verification_overdue = false;
   std::vector<std::string> Sentences() const;  // of the risks
   bool Protected() const { return risks.empty(); }
+  // Whether it is protected but for a first drill, or for a store on another disk.
+  bool BacksUp() const;
 };
 Verdict Judge(const config::Cluster& cluster, const Evidence& evidence, catalog::Time now);
 // Its `drill` alone.

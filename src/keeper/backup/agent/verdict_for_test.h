@@ -33,6 +33,9 @@ class VerdictTest : public testing::Test {
                                         .last_seen = catalog::SeenAt(at),
                                         .note = result,
                                         .stores = {"disk"}});
+    agent::SetUp tested = SetUpOfSnapshot(known_.inventory.objects.front());
+    tested.insert(FactOfStore(known_, "disk"));
+    known_.inventory.objects.back().tested = tested;
   }
 
   config::Cluster cluster_{.name = "prod", .endpoints = {"http://m1:2379"}, .stores = {"disk"}};

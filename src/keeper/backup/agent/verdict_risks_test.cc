@@ -195,19 +195,15 @@ TEST_F(RisksTest, TheLaterDrillCountsAndAFutureOneOnlyIfItFailed) {
   EXPECT_EQ(JudgeDrill(evidence_, now_).value().began, At(1005));
 }
 
-TEST_F(RisksTest, ACheckThatNeverRanIsDueSinceTheOldestSnapshot) {
+TEST_F(RisksTest, AVerificationThatNeverRanIsDueSinceTheOldestSnapshot) {
   evidence_.daemon_rpo = At(1);
-  cluster_.drill.every = At(3600);
   now_ = At(8201);
-  EXPECT_TRUE(Found().drill_overdue);
-  EXPECT_TRUE(Found().Protected());
   cluster_.verify = config::Verify{.every = At(3601)};
-  EXPECT_TRUE(OnlyRiskIs(RiskKind::kDrillOverdue, "every 1h", {Remedy::kDrill}));
   EXPECT_FALSE(Found().verification_overdue);
 
   now_ = At(8203);
   cluster_.stores = {"disk", "far"};
-  evidence_.schedules = {.drill = now_, .verify = {{"disk", now_}}};
+  evidence_.schedules = {.verify = {{"disk", now_}}};
   EXPECT_TRUE(OnlyRiskIs(RiskKind::kVerificationOverdue, "store far", {Remedy::kVerify}));
   EXPECT_TRUE(Found().verification_overdue);
   Stored().oldest_snapshot_at.reset();
@@ -215,9 +211,8 @@ TEST_F(RisksTest, ACheckThatNeverRanIsDueSinceTheOldestSnapshot) {
 }
 
 TEST_F(RisksTest, ACheckDatedInTheFutureCountsAsNeverRun) {
-  cluster_.drill.every = At(3600);
   cluster_.verify = config::Verify{.every = At(3600)};
-  evidence_.schedules = {.drill = At(9000), .verify = {{"disk", At(9000)}}};
+  evidence_.schedules = {.verify = {{"disk", At(9000)}}};
   EXPECT_TRUE(Found().Protected());
 }
 

@@ -180,20 +180,20 @@ TEST_F(SummaryTest, TheLastDrillIsTheLatestOfAnyWriterThatWasNotPruned) {
   EXPECT_FALSE(drill.passed);
 }
 
-TEST_F(SummaryTest, BundlesAreJudgedOnlyWhereTheyAreConfigured) {
-  snapshot_.encryptions = {"k8s:enc:aescbc:v1:key1:"};
-  cluster_.verify.emplace();
+TEST_F(SummaryTest, WithoutBundlePathsOnlyAMissingKeyIsARisk) {
   EXPECT_EQ(BundleRisks(), "");
+  snapshot_.encryptions = {"k8s:enc:aescbc:v1:key1:"};
+  EXPECT_THAT(BundleRisks(), HasSubstr("no bundle has the key"));
+  cluster_.encryption_key_elsewhere = true;
+  EXPECT_EQ(BundleRisks(), "");
+  cluster_.encryption_key_elsewhere = false;
   cluster_.bundle = {.paths = {"/etc/kubernetes"}, .every = At(3600)};
   EXPECT_THAT(BundleRisks(), HasSubstr("no bundle has the key"));
   snapshot_.pruned = true;
   EXPECT_EQ(BundleRisks(), "there is no bundle");
-  cluster_.verify.reset();
-  EXPECT_EQ(BundleRisks(), "");
 }
 
 TEST_F(SummaryTest, AnIntactBundleIsDueByItsIntervalOrWithoutAnArchiveByThatOfSnapshots) {
-  cluster_.verify.emplace();
   cluster_.bundle = {.paths = {"/etc/kubernetes"}, .every = At(3600)};
   cluster_.policy.full_every = At(7200);
   Add({.kind = catalog::Kind::kBundle,

@@ -152,28 +152,99 @@ class SchedulesTest : public VerdictTest {
   }
 };
 
-TEST_F(SchedulesTest, NothingIsOverdueWithoutTheVerifySection) {
-  EXPECT_THAT(Judged().Sentences(), IsEmpty());
-}
-
 TEST_F(SchedulesTest, AnOverdueDrillIsARiskWhateverIsDatedInTheFuture) {
-  cluster_.verify.emplace();
+  AddDrill(1005, "passed");
   EXPECT_THAT(Judged().Sentences(), ElementsAre(HasSubstr("drill that is scheduled every")));
   AddDrill(100 * kDay, "passed");
-  evidence_.schedules.drill = At(100 * kDay);
   EXPECT_FALSE(Judged().Protected());
   AddDrill(2 * kDay, "passed");
   EXPECT_THAT(Judged().Sentences(), IsEmpty());
 }
 
 TEST_F(SchedulesTest, AnOverdueVerificationIsARisk) {
-  cluster_.verify = config::DefaultVerify();
-  evidence_.schedules = {.drill = now_, .verify = {{"disk", At(kDay / 2)}}};
+  AddDrill(9 * kDay, "passed");
+  cluster_.verify.every = At(7 * kDay);
+  evidence_.schedules = {.verify = {{"disk", At(kDay / 2)}}};
   EXPECT_THAT(Judged().Sentences(), ElementsAre(HasSubstr("verification of store disk")));
   evidence_.schedules.verify["disk"] = At(100 * kDay);
   EXPECT_FALSE(Judged().Protected());
   evidence_.schedules.verify["disk"] = At(2 * kDay);
   EXPECT_THAT(Judged().Sentences(), IsEmpty());
+}
+
+class TestedTest : public VerdictTest {
+ protected:
+  TestedTest() { cluster_.drill.every = At(86400); }
+  catalog::Object& Snapshot() { return known_.inventory.objects.front(); }
+  catalog::Object& LastDrill() { return known_.inventory.objects.back(); }
+};
+
+TEST_F(TestedTest, NoDrillNoProtection) {
+  EXPECT_THAT(Judged().Sentences(), ElementsAre(HasSubstr("no drill has passed yet")));
+  EXPECT_TRUE(Judged().BacksUp());
+  AddDrill(1005, "passed");
+  EXPECT_THAT(Judged().Sentences(), IsEmpty());
+  EXPECT_THAT(Judged().proof, HasSubstr("restored, no server started"));
+  LastDrill().tested.insert(kServerStarted);
+  EXPECT_THAT(Judged().proof, HasSubstr("restored and served"));
+  LastDrill().tested.clear();  // as release 0.3 wrote it
+  EXPECT_FALSE(Judged().Protected());
+}
+
+TEST_F(TestedTest, WithDrillsOffTheVerdictSaysThatItIsUntested) {
+  cluster_.drill.every = At(0);
+  EXPECT_TRUE(Judged().Protected());
+  EXPECT_FALSE(Judged().tested);
+  EXPECT_EQ(Judged().proof, "untested: drills are off");
+}
+
+TEST_F(TestedTest, EachChangeOfTheSetUpNeedsAnotherDrill) {
+  cluster_.encryption_key_elsewhere = true;
+  int64_t at = 1001;
+  AddDrill(at, "passed");
+  const auto needs_a_drill_with = [&](const char* what) {
+    EXPECT_THAT(Judged().Sentences(), ElementsAre(HasSubstr(what)));
+    AddDrill(++at, "passed");
+    EXPECT_THAT(Judged().Sentences(), IsEmpty());
+  };
+  Snapshot().recipients = {"one", "two"};
+  needs_a_drill_with("with these recipients");
+  Snapshot().storage_version = "3.8.0";
+  needs_a_drill_with("with storage version 3.8.0");
+  Snapshot().encryptions = {"k8s:enc:aescbc:v1:a:", "k8s:enc:aescbc:v1:b:"};
+  needs_a_drill_with("with key k8s:enc:aescbc:v1:a:");
+  known_.store_ids["disk"] = "00000000000000aa";
+  needs_a_drill_with("with store disk");
+
+  Snapshot().recipients = {"two", "one"};
+  Snapshot().encryptions = {"k8s:enc:aescbc:v1:b:"};
+  EXPECT_THAT(Judged().Sentences(), IsEmpty());
+}
+
+TEST_F(TestedTest, EachStoreMayHaveItsOwnDrillAndTheOlderOneDatesTheProof) {
+  cluster_.stores = {"disk", "far"};
+  Snapshot().stores = {"disk", "far"};
+  AddDrill(1003, "passed");
+  EXPECT_EQ(Summary().tested.lacking, "store far");
+  AddDrill(1007, "passed");
+  LastDrill().tested.erase(FactOfStore(known_, "disk"));
+  LastDrill().tested.insert(FactOfStore(known_, "far"));
+  EXPECT_EQ(Summary().tested.at, catalog::SeenAt(1003).from);
+}
+
+TEST_F(TestedTest, TheLastVerdictHoldsForAnHourUnlessADrillFails) {
+  evidence_.daemon_rpo = At(1);
+  evidence_.last_tested = At(1000);
+  now_ = At(4599);
+  EXPECT_TRUE(Judged().Protected());
+  EXPECT_FALSE(Judged().tested);
+  now_ = At(4600);
+  EXPECT_FALSE(Judged().Protected());
+  evidence_.last_tested = At(9000);
+  EXPECT_FALSE(Judged().Protected());
+  evidence_.last_tested = now_;
+  AddDrill(4500, "failed");
+  EXPECT_THAT(Judged().Sentences(), ElementsAre(HasSubstr("the last drill failed")));
 }
 
 // A second keeper has archived revisions 201 to 210.

@@ -137,7 +137,7 @@ absl::Status RepairCopies(repository::Repository& repository, const ledger::Read
 VerifyJob::VerifyJob(const Context& context, Monitor& monitor)
     : context_(context),
       monitor_(monitor),
-      throttled_(WithBandwidth(context.config, context.cluster.verify->bandwidth)),
+      throttled_(WithBandwidth(context.config, context.cluster.verify.bandwidth)),
       record_(LoadVerifyRecord(context.env, context.config.state_dir, context.cluster.name)) {}
 
 bool VerifyJob::IsDue(const std::string& store) {
@@ -145,7 +145,7 @@ bool VerifyJob::IsDue(const std::string& store) {
   if (pass.incomplete && repetitions_[store].at <= context_.env.clock.Monotonic()) return true;
   const catalog::Time now = context_.env.clock.Wall();
   return pass.after.has_value() ||
-         catalog::NextDue(now, pass.began, context_.cluster.verify->every) <= now;
+         catalog::NextDue(now, pass.began, context_.cluster.verify.every) <= now;
 }
 
 base::Duration VerifyJob::Step() {
@@ -177,7 +177,7 @@ base::Duration VerifyJob::Step() {
              {"error", advanced});
   }
   return advanced.ok() ? kVerifyPollEvery
-                       : std::min(kVerifyRetryAfter, context_.cluster.verify->every);
+                       : std::min(kVerifyRetryAfter, context_.cluster.verify.every);
 }
 
 // Whoever found the damage may lack the store with the intact copy, such as this host's disk.
@@ -228,7 +228,7 @@ absl::Status VerifyJob::Advance() {
     if (pass.incomplete) {
       Repetition& next = repetitions_[store];
       next.pause = std::min(std::max(kRepeatPassAfter, kRepeatPassFactor * next.pause),
-                            cluster.verify->every);
+                            cluster.verify.every);
       next.at = context_.env.clock.Monotonic() + next.pause;
       continue;
     }
@@ -243,7 +243,7 @@ absl::StatusOr<bool> VerifyJob::ReadBack(repository::Repository& repository,
                                          const ledger::ReadableStore& store, VerifyPass* pass) {
   const base::Duration until = context_.env.clock.Monotonic() + kVerifyBatchFor;
   const base::Duration pause = base::Duration(std::chrono::seconds(kVerifyObjectBytesMin)) /
-                               static_cast<int64_t>(context_.cluster.verify->bandwidth);
+                               static_cast<int64_t>(context_.cluster.verify.bandwidth);
   std::set<std::string> damaged;
   std::string after = *pass->after;
   absl::StatusOr<bool> done = true;

@@ -123,6 +123,26 @@ absl::StatusOr<std::vector<std::string>> PathsToBundle(const std::vector<std::st
   return WithNeededFiles(configured);
 }
 
+std::string MemberDataDir(const std::vector<std::string>& paths) {
+  for (const std::string& path : paths) {
+    for (const std::string& file : {path, path + "/manifests", path + "/engram.env"}) {
+      const bool of_unit = file.ends_with(kUnitSettings);
+      std::error_code error;
+      if ((!of_unit && !file.ends_with("/manifests")) || !std::filesystem::exists(file, error))
+        continue;
+      const std::string_view usual = of_unit ? kUnitSettings : "/etc/kubernetes/manifests";
+      const std::string root = file.substr(0, file.ends_with(usual) ? file.rfind(usual) : 0);
+      const absl::StatusOr<Contents> contents = ContentsAt({file});
+      if (!contents.ok()) continue;
+      for (const StaticPod& program : ProgramsOf(*contents, root)) {
+        const std::string dir = program.Flag("data-dir");
+        if (program.IsEtcd() && dir.starts_with('/')) return root + program.HostPath(dir);
+      }
+    }
+  }
+  return "";
+}
+
 absl::StatusOr<MemberHost> FindMemberHost(const std::string& root) {
   for (const std::vector<std::string>& paths :
        {ThoseWithContent(root, {"/etc/kubernetes/manifests", "/etc/kubernetes/pki",

@@ -103,7 +103,7 @@ JobState BundleState(const config::Cluster& cluster, const catalog::Inventory& i
 // A pass counts once it has ended in every store, the daemon's or that of `verify --all`.
 JobState VerificationState(const config::Cluster& cluster, const ops::StatusResult& status,
                            const agent::VerifyRecord& verified) {
-  JobState job{.name = "verification", .every = cluster.verify.value_or(config::Verify()).every};
+  JobState job{.name = "verification", .every = cluster.verify.every};
   job.overdue = status.verdict.verification_overdue;
   const agent::StoreSummary& stores = status.stores;
   size_t ended = 0;

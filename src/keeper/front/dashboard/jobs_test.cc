@@ -30,12 +30,11 @@ class JobsTest : public testing::Test {
 
 TEST_F(JobsTest, ADrillIsOverdueExactlyWhenThatIsARisk) {
   EXPECT_EQ(ResultOf("drill"), "off");
-  cluster_.verify = config::Verify();
   cluster_.drill.every = std::chrono::minutes(10);
   const auto result_after = [&](base::Duration age, bool passed = true) {
     const agent::StoreSummary stores{
-        .oldest_snapshot_at = status_.now - hours(100),
-        .drill = agent::DrillResult{.began = status_.now - age, .passed = passed}};
+        .drill = agent::DrillResult{.began = status_.now - age, .passed = passed},
+        .tested = {.at = status_.now - age}};
     status_.verdict = agent::Judge(cluster_, {.stores = stores}, status_.now);
     const bool risk = std::ranges::any_of(status_.verdict.risks, [](const catalog::Risk& one) {
       return one.kind == catalog::RiskKind::kDrillOverdue;

@@ -35,6 +35,8 @@ const char* TitleOf(catalog::RiskKind kind) {
       return "The state of the cluster is unknown.";
     case kClusterSilent:
       return "The cluster does not respond.";
+    case kClusterRefuses:
+      return "The keeper cannot log in to the cluster.";
     case kQuorumLost:
       return "The cluster has no quorum.";
     case kNoRestorePoint:
@@ -49,6 +51,8 @@ const char* TitleOf(catalog::RiskKind kind) {
       return "A store cannot be read.";
     case kStoreLags:
       return "A store lacks the newest restore point.";
+    case kStoresOnMemberDisk:
+      return "The backups are on the member's own disk.";
     case kRecipientsDiffer:
       return "No single key decrypts the newest restore point.";
     case kSnapshotDamaged:
@@ -75,6 +79,8 @@ const char* TitleOf(catalog::RiskKind kind) {
       return "The last drill failed.";
     case kDrillOverdue:
       return "A drill is overdue.";
+    case kUntested:
+      return "No restore has been tried with this set-up.";
     case kVerificationOverdue:
       return "A verification is overdue.";
     case kDaemonProblem:

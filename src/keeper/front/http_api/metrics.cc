@@ -19,6 +19,11 @@ void ExportCluster(const agent::AgentState& state, const agent::Verdict& verdict
   };
   set("engram_keeper_protected", "1 while the cluster is protected; `status` names the risks.",
       verdict.Protected() ? 1 : 0);
+  set("engram_keeper_tested", "1 while a drill has passed with the present set-up.",
+      verdict.tested ? 1 : 0);
+  set("engram_keeper_backing_up",
+      "1 while it is protected, or lacks only a drill of its set-up or a store on another disk.",
+      verdict.BacksUp() ? 1 : 0);
   set("engram_keeper_quorum", "1 while the cluster serves a linearizable read.",
       verdict.quorum ? 1 : 0);
   set("engram_keeper_rpo_seconds", "Age of the newest time that a store can restore; -1: none.",

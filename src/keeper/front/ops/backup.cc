@@ -93,8 +93,7 @@ void FindUnbundled(const Context& context, const catalog::Inventory& stored,
                    const catalog::Object& snapshot, Unbundled* unbundled) {
   const catalog::Time now = context.env.clock.Wall();
   catalog::KeyNames lacking = *snapshot.encryptions;
-  // Only with this section is an old bundle a risk.
-  bool due = context.cluster.verify.has_value();
+  bool due = true;
   for (const catalog::Object& bundle : stored.objects) {
     if (bundle.kind != catalog::Kind::kBundle || bundle.writer != snapshot.writer) continue;
     if (!catalog::Usable(bundle)) continue;

@@ -6,6 +6,7 @@
 #include <chrono>
 #include <nlohmann/json.hpp>
 
+#include "agent/member_disk.h"
 #include "base/status.h"
 #include "capture/cluster.h"
 #include "capture/quorum.h"
@@ -71,13 +72,12 @@ void CheckRetention(const config::Cluster& cluster, CheckResult& checks) {
                  "`retention: {every: 1h}` to the cluster");
 }
 
-void CheckSelfChecks(const config::Cluster& cluster, CheckResult& checks) {
-  if (cluster.verify.has_value()) return;
-  checks.Warning(
-      "cluster " + cluster.name,
-      fmt::format("the daemon does not read old backups back: add `verify: {{every: "
-                  "7d}}`{} to the cluster; what is overdue is then a risk",
-                  cluster.drill.every > base::Duration(0) ? "" : " and `drill: {every: 7d}`"));
+void CheckMemberDisk(repository::Environment env, const config::Config& config,
+                     const config::Cluster& cluster, CheckResult& checks) {
+  if (!agent::StoresAreOnMemberDisk(env, config, cluster)) return;
+  checks.Warning("cluster " + cluster.name,
+                 "every store is on the member's disk, so it is not protected: add a store on "
+                 "another disk or in a bucket");
 }
 
 void CheckMembers(repository::Environment env, const config::Cluster& cluster,
@@ -235,7 +235,7 @@ CheckResult Check(repository::Environment env, const config::Config& config,
   for (const config::Cluster* cluster : request.clusters) {
     CheckClock(SavedState(env, config, *cluster).clock, *cluster, checks);
     CheckRetention(*cluster, checks);
-    CheckSelfChecks(*cluster, checks);
+    CheckMemberDisk(env, config, *cluster, checks);
     if (cluster->heartbeat_url.given()) {
       checks.Status("heartbeat URL", repository::ReadHeartbeatUrl(env, *cluster).status(),
                     "it can be read; only the daemon calls it");

@@ -7,14 +7,18 @@
 #include <nlohmann/json.hpp>
 #include <utility>
 
+#include "agent/set_up.h"
+#include "base/cache_room.h"
 #include "base/sha256.h"
 #include "base/status.h"
 #include "base/time_text.h"
 #include "catalog/windows.h"
 #include "drill/drill.h"
+#include "ledger/copies.h"
 #include "ledger/log.h"
 #include "maintenance/scratch.h"
 #include "ops/command_target.h"
+#include "ops/drill_programs.h"
 #include "ops/host.h"
 #include "repository/writer.h"
 #include "restore/recovery.h"
@@ -22,10 +26,14 @@
 namespace ops {
 namespace {
 
+// Beside twice the db's size for kube-apiserver, and once for the server alone.
+constexpr uint64_t kDrillServerBytes = uint64_t{128} << 20;
+constexpr uint64_t kDrillApiServerBytes = uint64_t{1} << 30;
+
 // Stores one form of a report.
 absl::Status PutReport(const Backups& backups, const drill::Report& report,
-                       const std::string& writer, const std::string& name,
-                       const std::string& bytes) {
+                       const std::string& writer, const std::string& name, const std::string& bytes,
+                       const agent::SetUp& tested = {}) {
   catalog::Object object;
   object.kind = catalog::Kind::kDrill;
   object.name = name;
@@ -36,6 +44,7 @@ absl::Status PutReport(const Backups& backups, const drill::Report& report,
   object.first_revision = object.last_revision = report.revision;
   object.first_seen = object.last_seen = {report.began, report.began + report.Rto()};
   object.note = report.Passed() ? "passed" : "failed";
+  object.tested = tested;
   return backups.Put(std::move(object), stores::BytesContent(bytes));
 }
 
@@ -56,6 +65,35 @@ absl::StatusOr<std::string> ReadReport(const Context& context, const Backups& ba
   return failure;
 }
 
+// The restore read from whichever store came first. So each store counts only once its own newest
+// snapshot has been read back.
+agent::SetUp SetUpOfDrill(const Context& context, const Backups& backups,
+                          const drill::Report& report, const catalog::Object& snapshot) {
+  agent::SetUp tested = agent::SetUpOfSnapshot(snapshot);
+  if (report.server_started) tested.insert(agent::kServerStarted);
+  if (report.api_server_started) tested.insert(agent::kApiServerStarted);
+  std::vector<repository::BadCopy> bad;
+  for (const ledger::ReadableStore& store : backups.readable()) {
+    const catalog::Object* newest =
+        agent::NewestSnapshotIn(backups.inventory(), report.timeline, store.name);
+    if (newest == nullptr) continue;
+    const absl::Status read =
+        backups.readable().size() == 1
+            ? absl::OkStatus()
+            : ledger::CheckCopy(context.env.clock, store, *newest, /*read_back=*/true);
+    if (read.ok()) {
+      tested.insert(agent::FactOfStore(backups.catalog(), store.name));
+      continue;
+    }
+    context.messages.Warn(
+        fmt::format("the drill does not count for store {}: {}", store.name, base::Message(read)));
+    bad.push_back({newest->name, store.name, read});
+  }
+  if (const absl::Status noted = backups.RecordDamage(bad); !noted.ok())
+    context.messages.Warn(fmt::format("the damage is not recorded: {}", base::Message(noted)));
+  return tested;
+}
+
 // Stores the report beside the backups and records it in the log. Returns its name.
 absl::StatusOr<std::string> StoreReport(const Context& context, const Backups& backups,
                                         const drill::Report& report,
@@ -71,7 +109,9 @@ absl::StatusOr<std::string> StoreReport(const Context& context, const Backups& b
       fmt::format("{}/drills/{}-{:08x}", place.Folder(), base::CompactUtc(report.began),
                   context.env.random.Next() & 0xffffffff);
   std::string name = stem + ".json";
-  RETURN_IF_ERROR(PutReport(backups, report, writer, name, drill::ReportJson(report)));
+  RETURN_IF_ERROR(PutReport(
+      backups, report, writer, name, drill::ReportJson(report),
+      report.Passed() ? SetUpOfDrill(context, backups, report, snapshot) : agent::SetUp()));
   RETURN_IF_ERROR(PutReport(backups, report, writer, stem + ".html", drill::ReportHtml(report)));
   if (!report.Passed()) return name;
 
@@ -118,7 +158,6 @@ absl::StatusOr<catalog::RestorePoint> FindDrillPoint(const Context& context, con
 drill::Options DrillOptions(const config::Cluster& cluster, const DrillRequest& request) {
   const config::Drill& configured = cluster.drill;
   return {.cluster = cluster.name,
-          .server = request.server.value_or(configured.server),
           .known_keys = configured.known_keys,
           .lease_ttl_default = cluster.lease_ttl_default,
           .bump = request.bump,
@@ -130,7 +169,28 @@ drill::Options DrillOptions(const config::Cluster& cluster, const DrillRequest& 
                             .kwok = request.kwok.value_or(configured.kwok)},
           .bundle_expected = !cluster.bundle.paths.empty(),
           .endpoints = cluster.endpoints,
-          .encryption_config_file = AbsolutePath(request.encryption_config_file)};
+          .encryption_config_file = AbsolutePath(request.encryption_config_file),
+          .encryption_key_elsewhere = cluster.encryption_key_elsewhere};
+}
+
+// What a flag names is started. Of the configuration's programs, those are left out that could not
+// run here, so that a drill still does all the rest.
+void ChoosePrograms(const Context& context, const DrillRequest& request,
+                    const catalog::Object& snapshot, drill::Options* options) {
+  const uint64_t room = base::RoomForCacheBytes();
+  if (request.server.has_value()) {
+    options->server = *request.server;
+  } else if (room < snapshot.plain_bytes + kDrillServerBytes) {
+    options->server = absl::ResourceExhaustedError("there is not enough memory for it");
+  } else {
+    options->server = ServerFor(snapshot, context.cluster.drill.server);
+  }
+  if (request.kube_apiserver.has_value() || options->kube_apiserver.empty() ||
+      room >= 2 * snapshot.plain_bytes + kDrillApiServerBytes) {
+    return;
+  }
+  context.messages.Warn("kube-apiserver is not started: there is not enough memory for it");
+  options->kube_apiserver.clear();
 }
 
 bool IsJsonReport(const catalog::Object& object) {
@@ -148,6 +208,7 @@ absl::StatusOr<DrillResult> Drill(const Context& context, const DrillRequest& re
   if (options.control_plane.Any() && options.kube_apiserver.empty()) {
     return Failure(kUsage, "a controller manager, a scheduler or kwok needs --kube-apiserver");
   }
+  ChoosePrograms(context, request, *point.base, &options);
   ASSIGN_OR_RETURN(const auto folder,
                    maintenance::ScratchFolder::Make(context.env, context.config.state_dir));
   options.scratch_dir = base::JoinPath(folder->path(), "drill");
@@ -175,12 +236,17 @@ absl::StatusOr<DrillResult> Drill(const Context& context, const DrillRequest& re
   ASSIGN_OR_RETURN(result.report,
                    drill::Run(context.env.files, context.env.clock, context.env.random, fetcher,
                               inventory, point, options, on_phase));
-  const auto stored = StoreReport(context, backups, result.report, *point.base);
+  // The restore passes over a snapshot that it cannot read.
+  const auto used =
+      std::ranges::find(inventory.objects, result.report.snapshot, &catalog::Object::name);
+  const auto stored = StoreReport(context, backups, result.report,
+                                  used != inventory.objects.end() ? *used : *point.base);
   if (stored.ok()) {
     result.stored_as = *stored;
   } else {
     context.messages.Warn(
-        fmt::format("the report was not stored: {}", base::Message(stored.status())));
+        fmt::format("the report was not stored, so `status` does not count this drill: {}",
+                    base::Message(stored.status())));
   }
   if (!result.report.Passed()) {
     result.outcome =

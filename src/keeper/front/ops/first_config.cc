@@ -27,8 +27,6 @@
 namespace ops {
 namespace {
 
-constexpr base::Duration kFirstDrillEvery = std::chrono::hours(24 * 7);
-
 // On a host without an API server. If its member is one of the cluster's, its files are bundled.
 absl::StatusOr<config::Cluster> ClusterOfMemberHost(repository::Environment env,
                                                     const config::ClusterFlags& access,
@@ -184,14 +182,13 @@ absl::StatusOr<std::string> ListenOfJoiner(const std::string& listen,
       fmt::format("--listen {}: give an address of this host", listen));
 }
 
-void ScheduleChecks(base::Files& files, const InitRequest& request, FirstConfig* first) {
+void FindDrillPrograms(base::Files& files, const InitRequest& request, FirstConfig* first) {
   config::Cluster& cluster = first->config.clusters.front();
-  cluster.verify = config::DefaultVerify();
   const bool in_pod = request.daemon == Daemon::kStaticPod;  // whose image has `engram`
-  if (!in_pod) cluster.drill.server = FindProgram("engram");
-  if (cluster.drill.server.empty()) cluster.drill.server = FindProgram("etcd");
-  if (cluster.drill.server.empty()) return;
-  cluster.drill.every = kFirstDrillEvery;
+  for (const char* name : {"etcd", "engram"}) {
+    const std::string found = FindProgram(name);
+    if (!in_pod && !found.empty()) cluster.drill.server = found;
+  }
   if (!first->plane.has_value()) return;
 
   const std::string installed = FindProgram("kube-apiserver");
@@ -242,7 +239,7 @@ absl::StatusOr<FirstConfig> MakeFirstConfig(repository::Environment env, const I
   if (!request.join.empty()) {
     ASSIGN_OR_RETURN(first.config.listen, ListenOfJoiner(request.listen, cluster));
   }
-  ScheduleChecks(env.files, request, &first);
+  FindDrillPrograms(env.files, request, &first);
   return first;
 }
 

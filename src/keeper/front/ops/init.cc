@@ -167,8 +167,9 @@ void CheckOtherKeepers(repository::Environment env, const InitRequest& request,
 
 void CheckDrillPrograms(const FirstConfig& first, CheckResult& checks) {
   const config::Drill& drill = first.config.clusters.front().drill;
-  if (drill.every == base::Duration(0)) {
-    checks.Warning("drills", "none is scheduled, because neither engram nor etcd is on PATH");
+  if (FindProgram("engram").empty() && FindProgram("etcd").empty()) {
+    checks.Warning("drills",
+                   "here they start no server, because neither engram nor etcd is on PATH");
   } else if (first.plane.has_value() && drill.kube_apiserver.empty()) {
     checks.Warning("drills",
                    "they leave out the API server, because kube-apiserver is neither running nor "

@@ -8,8 +8,8 @@
 #include <variant>
 #include <vector>
 
+#include "agent/evidence.h"
 #include "agent/history.h"
-#include "agent/monitor.h"
 #include "base/status.h"
 #include "base/time_text.h"
 #include "catalog/coverage.h"

@@ -12,6 +12,7 @@
 #include "drill/server.h"
 #include "maintenance/scratch.h"
 #include "ops/backups.h"
+#include "ops/drill_programs.h"
 #include "restore/restore.h"
 
 namespace ops {
@@ -43,9 +44,15 @@ absl::StatusOr<std::unique_ptr<Sandbox>> Sandbox::Restore(const Context& context
                                                           const SandboxRequest& request) {
   ASSIGN_OR_RETURN(const Backups backups, OpenBackups(context));
   ASSIGN_OR_RETURN(const catalog::RestorePoint point, FindPoint(context, backups, request.point));
+  const absl::StatusOr<std::string> program =
+      request.server.has_value() ? absl::StatusOr<std::string>(*request.server)
+                                 : ServerFor(*point.base, context.cluster.drill.server);
+  if (!program.ok()) {
+    return Failure(kUsage, fmt::format("{}: give --server", base::Message(program.status())));
+  }
   auto state = std::make_unique<State>(State{
       .env = context.env,
-      .program = request.server.value_or(context.cluster.drill.server),
+      .program = *program,
       .port = request.port,
       .result = {.revision = point.revision, .time = point.seen.to, .writable = request.writable}});
   ASSIGN_OR_RETURN(state->folder,

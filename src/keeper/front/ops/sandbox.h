@@ -29,7 +29,7 @@ nlohmann::json ToJson(const SandboxResult& result);
 
 class Sandbox {
  public:
-  // Restores the point into a scratch directory. Starts no thread or process, so that the caller
+  // Restores the point into a scratch directory. Leaves no thread or process, so that the caller
   // can block signals before Serve.
   static absl::StatusOr<std::unique_ptr<Sandbox>> Restore(const Context& context,
                                                           const SandboxRequest& request);

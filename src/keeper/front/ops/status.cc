@@ -4,9 +4,8 @@
 #include <memory>
 #include <nlohmann/json.hpp>
 
-#include "agent/daemon_files.h"
+#include "agent/evidence.h"
 #include "agent/history.h"
-#include "agent/monitor.h"
 #include "base/status.h"
 #include "base/time_text.h"
 #include "ops/command_target.h"
@@ -94,23 +93,15 @@ absl::StatusOr<StatusResult> Status(const Context& context) {
 
 StatusResult Status(const Context& context, const Backups& backups, base::Duration read_in) {
   const config::Cluster& cluster = context.cluster;
-  const std::string& state_dir = context.config.state_dir;
   const agent::StateFile saved = SavedState(context.env, context.config, cluster);
   const catalog::Time now = context.env.clock.Wall();
   const bool remembers = saved.timeline != catalog::Timeline();
   const capture::ExpectedHistory expected =
       agent::ExpectedMarks(backups.inventory(), remembers ? std::optional(saved) : std::nullopt);
   std::unique_ptr<capture::Cluster> opened;
-  const agent::Evidence evidence{
-      .stores =
-          agent::Summarize(cluster, backups.catalog(), agent::NamesOfUnopened(backups.stores()),
-                           now, context.config.encryption.recipients),
-      .stores_read_in = read_in,
-      .cluster = agent::AskCluster(context.env, cluster, expected, &opened),
-      .daemon_problems = agent::LoadProblems(context.env, state_dir, cluster.name),
-      .scheduled_drill = agent::LoadDrillRecord(context.env, state_dir, cluster.name).last,
-      .schedules = agent::LoadSchedules(context.env, state_dir, cluster.name),
-      .clock = saved.clock};
+  agent::Evidence evidence =
+      agent::GatherEvidence(backups, agent::SummarizeStores(backups), expected, &opened);
+  evidence.stores_read_in = read_in;
 
   StatusResult result{.cluster = cluster.name,
                       .store_names = cluster.stores,
@@ -139,6 +130,8 @@ nlohmann::json ToJson(const StatusResult& result) {
                         {"risks", verdict.Sentences()},
                         {"remedies", result.remedies},
                         {"protected", verdict.Protected()},
+                        {"tested", verdict.tested},
+                        {"proof", verdict.proof},
                         {"suspect", verdict.suspect},
                         {"quorum", verdict.quorum},
                         {"passed_over", result.passed_over},

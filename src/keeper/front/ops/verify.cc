@@ -38,7 +38,7 @@ void RecordVerified(const Context& context, const std::vector<ledger::ReadableSt
 // Without a daemon, this is what keeps a scheduled verification from being overdue.
 void CountAsScheduledPass(const Context& context) {
   const config::Cluster& cluster = context.cluster;
-  if (!cluster.verify.has_value() || !repository::MayRecord(context.env, context.config)) return;
+  if (!repository::MayRecord(context.env, context.config)) return;
   const absl::Status saved = agent::SaveVerifiedByHand(context.env, context.config.state_dir,
                                                        cluster.name, cluster.stores);
   if (!saved.ok())

@@ -351,12 +351,16 @@ absl::Status CorrectEndpoint(const drill::KubeApi& api, const Seat& seat, const 
   return absl::OkStatus();
 }
 
-absl::Status IsProtected(const Tunnel& tunnel, web::Client& client, const Setup& setup,
-                         const std::string& cluster) {
+absl::Status BacksUp(const Tunnel& tunnel, web::Client& client, const Setup& setup,
+                     const std::string& cluster) {
   const auto page = client.Send({.url = "http://" + tunnel.address() + "/metrics"});
   if (!page.ok()) return absl::UnavailableError("its keeper does not respond: read its log");
-  const std::string line = fmt::format("\nengram_keeper_protected{{cluster=\"{}\"}} 1\n", cluster);
-  if (page->body.find(line) != std::string::npos) return absl::OkStatus();
+  // A recovery does not wait for a drill. Keepers of release 0.3 have only the second metric.
+  for (const char* metric : {"backing_up", "protected"}) {
+    const std::string line =
+        fmt::format("\nengram_keeper_{}{{cluster=\"{}\"}} 1\n", metric, cluster);
+    if (page->body.find(line) != std::string::npos) return absl::OkStatus();
+  }
   return absl::UnavailableError(
       fmt::format("not protected: `{}` there says why", KeeperCommand(setup, "status", cluster)));
 }
@@ -488,7 +492,7 @@ void CheckKeepers(const Fleet& fleet, const std::vector<Member>& members,
     return;
   }
   checker.OnEach(
-      "keepers", keepers, fmt::format("{} protect the cluster", keepers.size()),
+      "keepers", keepers, fmt::format("{} back up the cluster", keepers.size()),
       [&](size_t i) -> absl::Status {
         const Member& member = *keepers[i];
         const auto config = KeeperConfigOf(member.files, member.setup);
@@ -501,7 +505,7 @@ void CheckKeepers(const Fleet& fleet, const std::vector<Member>& members,
                          Tunnel::Open(fleet.remote(member.destination),
                                       everywhere ? "127.0.0.1" : url.host, url.port));
         web::Client client;
-        return fleet.Await([&] { return IsProtected(*tunnel, client, member.setup, cluster); });
+        return fleet.Await([&] { return BacksUp(*tunnel, client, member.setup, cluster); });
       });
 }
 

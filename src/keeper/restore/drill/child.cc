@@ -10,6 +10,7 @@
 #include <cerrno>
 #include <cstring>
 #include <filesystem>
+#include <fstream>
 #include <string_view>
 #include <system_error>
 #include <thread>
@@ -51,7 +52,11 @@ absl::StatusOr<std::unique_ptr<Child>> Child::Start(const std::string& program,
   options.command.insert(options.command.end(), arguments.begin(), arguments.end());
   auto process = base::Process::Start(options);
   ::close(log_fd);
-  if (process.ok()) return std::unique_ptr<Child>(new Child(*std::move(process), log_path));
+  if (process.ok()) {
+    // If memory runs out, the kernel is to kill this rather than the daemon or a member.
+    std::ofstream(fmt::format("/proc/{}/oom_score_adj", (*process)->pid())) << 1000;
+    return std::unique_ptr<Child>(new Child(*std::move(process), log_path));
+  }
   return base::MakeStatus(absl::StatusCode::kNotFound, "{} cannot be started: {}", program,
                           base::Message(process.status()));
 }

@@ -7,8 +7,10 @@
 #include <map>
 #include <memory>
 #include <set>
+#include <unordered_map>
 #include <utility>
 
+#include "absl/functional/function_ref.h"
 #include "base/status.h"
 #include "bundle/check.h"
 #include "bundle/contents.h"
@@ -20,8 +22,11 @@
 #include "drill/control_plane.h"
 #include "drill/kube.h"
 #include "drill/server.h"
+#include "mvcc/key_value.h"
 #include "proto/rpc.pb.h"
 #include "restore/restore.h"
+#include "snapshot/inspect.h"
+#include "snapshot/records.h"
 #include "text/encryption_prefix.h"
 #include "text/format.h"
 
@@ -81,14 +86,21 @@ class Drill {
   // Each phase needs the ones before it.
   void Phases() {
     if (!Do("restore", "restore", [&] { return Restore(); })) return;
-    if (!Do("start, healthy, leader", "server", [&] { return Start(); })) return;
-    Do("revision", "revision", [&] { return CheckRevision(); });
+    const bool serves = options_.server.ok();
+    if (serves) {
+      if (!Do("start, healthy, leader", "server", [&] { return Start(); })) return;
+      Do("revision", "revision", [&] { return CheckRevision(); });
+    } else {
+      Do("server", "server",
+         [&] { return fmt::format("not started: {}", base::Message(options_.server.status())); });
+    }
     Do("counts per prefix", "counts", [&] { return CheckCounts(); });
     if (!options_.known_keys.empty()) {
       Do("known keys", "known keys", [&] { return CheckKnownKeys(); });
     }
-    Do("old watch", "revision", [&] { return CheckOldWatch(); });
+    if (serves) Do("old watch", "revision", [&] { return CheckOldWatch(); });
     const bool decryptable = CheckFiles();
+    if (!serves) return;
     if (!options_.kube_apiserver.empty() && decryptable) CheckKube();
     Do("write", "write", [&] { return CheckWrite(); });
   }
@@ -116,6 +128,7 @@ class Drill {
                                    .bump_to = options_.bump_to,
                                    .for_inspection = true},
                                   {}));
+    report_.snapshot = restored_.built.base;
     std::string text =
         fmt::format("{}, all checksums match; rev {}",
                     text::Counted(1 + restored_.built.segments, "object"), point_.revision);
@@ -131,12 +144,13 @@ class Drill {
 
   absl::StatusOr<std::string> Start() {
     ASSIGN_OR_RETURN(server_, RestoredServer::Start(files_, clock_, restored_,
-                                                    {.program = options_.server,
+                                                    {.program = *options_.server,
                                                      .dir = options_.scratch_dir,
                                                      .timeout = options_.start_timeout,
                                                      .quota_bytes = point_.base->quota_bytes}));
+    report_.server_started = true;
     return fmt::format("{} {}, on a private socket, an isolated cluster{}",
-                       base::BaseName(options_.server), server_->version(),
+                       base::BaseName(*options_.server), server_->version(),
                        restored_.auth_enabled ? ", with authentication turned off" : "");
   }
 
@@ -158,9 +172,9 @@ class Drill {
     return fmt::format("{}, above the highest revision seen, {}", now, newest);
   }
 
-  absl::StatusOr<std::string> CheckCounts() {
-    std::map<std::string, uint64_t> counts;
-    uint64_t keys = 0;
+  using KeyVisitor = absl::FunctionRef<void(std::string_view key, std::string_view value)>;
+
+  absl::Status VisitServedKeys(KeyVisitor visit) {
     std::string from(1, '\0');
     while (true) {
       etcdserverpb::RangeRequest request;
@@ -169,14 +183,45 @@ class Drill {
       request.set_limit(kPageKeys);
       ASSIGN_OR_RETURN(const auto page, server_->client().Call(client::kRange, request,
                                                                {.timeout = 6 * kCallTimeout}));
-      for (const auto& kv : page.kvs()) {
-        ++counts[std::string(capture::TopPrefix(kv.key()))];
-        ++keys;
-        text::AddEncryptionPrefix(kv.value(), &encryptions_);
-      }
-      if (!page.more() || page.kvs().empty()) break;
+      for (const auto& kv : page.kvs()) visit(kv.key(), kv.value());
+      if (!page.more() || page.kvs().empty()) return absl::OkStatus();
       from = page.kvs(page.kvs_size() - 1).key() + '\0';
     }
+  }
+
+  absl::Status VisitKeysOfFile(KeyVisitor visit) {
+    ASSIGN_OR_RETURN(const snapshot::OpenedDb opened,
+                     snapshot::OpenChecked(
+                         files_, clock_, base::JoinPath(restored_.data_dir, "member/snap/db"), {}));
+    std::unordered_map<std::string, std::string_view> live;
+    RETURN_IF_ERROR(snapshot::ForEachRecord(*opened.tx, [&](const snapshot::KeyRecord& record) {
+      if (record.revision.tombstone || record.value.empty()) {
+        live.erase(std::string(record.user_key));
+      } else {
+        live[std::string(record.user_key)] = record.value;
+      }
+      return absl::OkStatus();
+    }));
+    for (const auto& [key, stored] : live) {
+      ASSIGN_OR_RETURN(const mvcc::KeyValue kv, mvcc::DecodeKeyValue(stored));
+      visit(kv.key, kv.value);
+    }
+    return absl::OkStatus();
+  }
+
+  // Also finds the known keys, and how values are encrypted.
+  absl::StatusOr<std::string> CheckCounts() {
+    std::map<std::string, uint64_t> counts;
+    uint64_t keys = 0;
+    unseen_keys_ = {options_.known_keys.begin(), options_.known_keys.end()};
+    const auto count = [&](std::string_view key, std::string_view value) {
+      ++counts[std::string(capture::TopPrefix(key))];
+      ++keys;
+      text::AddEncryptionPrefix(value, &encryptions_);
+      if (const auto known = unseen_keys_.find(key); known != unseen_keys_.end())
+        unseen_keys_.erase(known);
+    };
+    RETURN_IF_ERROR(server_ != nullptr ? VisitServedKeys(count) : VisitKeysOfFile(count));
     // The manifest states the counts of the full; with changes on top only their order can be told.
     const catalog::Object& base = plan_.materials.base;
     if (base.last_revision != point_.revision) {
@@ -196,15 +241,8 @@ class Drill {
   }
 
   absl::StatusOr<std::string> CheckKnownKeys() {
-    for (const std::string& key : options_.known_keys) {
-      etcdserverpb::RangeRequest request;
-      request.set_key(key);
-      request.set_count_only(true);
-      ASSIGN_OR_RETURN(const auto answer,
-                       server_->client().Call(client::kRange, request, {.timeout = kCallTimeout}));
-      if (answer.count() == 0) {
-        return base::MakeStatus(absl::StatusCode::kNotFound, "{} is missing", key);
-      }
+    if (!unseen_keys_.empty()) {
+      return base::MakeStatus(absl::StatusCode::kNotFound, "{} is missing", *unseen_keys_.begin());
     }
     return fmt::format("{} of {} there", options_.known_keys.size(), options_.known_keys.size());
   }
@@ -239,6 +277,10 @@ class Drill {
     return fmt::format("accepted at rev {}", answer->header().revision());
   }
 
+  bool KeyIsElsewhere() const {
+    return options_.encryption_key_elsewhere && options_.encryption_config_file.empty();
+  }
+
   // What etcd does not hold and the API server needs. Whether it could decrypt what is there.
   bool CheckFiles() {
     if (options_.bundle_tar.has_value()) {
@@ -250,16 +292,23 @@ class Drill {
       });
     }
     if (encryptions_.empty()) return true;
+    if (KeyIsElsewhere()) {
+      Do("decryption configuration", "decryption configuration",
+         [] { return std::string("not checked: the key is kept elsewhere"); });
+      return false;
+    }
     return Do("decryption configuration", "decryption configuration",
               [&] { return CheckDecryption(); });
   }
 
   // Each fault becomes a finding of its own, by its subject's name.
   absl::StatusOr<std::string> CheckBundle() {
+    std::set<std::string> needed;
+    if (!options_.encryption_key_elsewhere) needed = encryptions_;
     ASSIGN_OR_RETURN(const bundle::Report report,
                      bundle::Check(*options_.bundle_tar, {.now = clock_.Wall(),
                                                           .endpoints = options_.endpoints,
-                                                          .value_prefixes = encryptions_}));
+                                                          .value_prefixes = needed}));
     std::string faults;
     for (const bundle::Finding& finding : report.findings) {
       if (finding.level != bundle::Finding::Level::kFailed) continue;
@@ -324,6 +373,7 @@ class Drill {
           return apiserver->version();
         });
     if (!ready) return;
+    report_.api_server_started = true;
     Do("objects", "undecodable objects", [&]() -> absl::StatusOr<std::string> {
       ASSIGN_OR_RETURN(const KubeObjects objects, apiserver->ListEverything());
       if (objects.failures.empty()) {
@@ -375,8 +425,9 @@ class Drill {
   restore::Plan plan_;
   restore::Report restored_;
   std::unique_ptr<RestoredServer> server_;
-  std::set<std::string> encryptions_;  // how values say that they are encrypted
-  std::string encryption_config_;      // a path; empty: none
+  std::set<std::string, std::less<>> unseen_keys_;  // of the known ones
+  std::set<std::string> encryptions_;               // how values say that they are encrypted
+  std::string encryption_config_;                   // a path; empty: none
 };
 
 }  // namespace

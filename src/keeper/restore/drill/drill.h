@@ -22,7 +22,8 @@ namespace drill {
 struct Options {
   std::string cluster;
   std::string scratch_dir;  // made, and removed
-  std::string server = "engram";
+  // The program. Or why there is none: the drill then checks the restored file itself.
+  absl::StatusOr<std::string> server = std::string("engram");
   std::vector<std::string> known_keys;
   base::Duration lease_ttl_default = std::chrono::minutes(1);
   // As restore::Options: a drill of a restore by hand that would keep the revision, or raise it to
@@ -41,6 +42,7 @@ struct Options {
   std::vector<std::string> endpoints;  // of the cluster that is backed up, for the bundle's check
   // For the kube-apiserver, instead of the one in the bundle.
   std::string encryption_config_file;
+  bool encryption_key_elsewhere = false;  // so the lack of it is no fault
 };
 
 // An error says that the drill could not be carried out at all; what went wrong in it is in the

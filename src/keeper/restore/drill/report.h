@@ -22,6 +22,8 @@ struct Report {
   int64_t revision = 0;
   catalog::Time began{0};
   base::Duration rpo{0};  // age of the newest moment that could be restored
+  std::string snapshot;   // that was restored
+  bool server_started = false, api_server_started = false;
   std::vector<Phase> phases;
   // Names of what is wrong: "certificates", "decryption configuration", "endpoints", "revision",
   // "undecodable objects", ...

@@ -16,6 +16,7 @@ using std::chrono::minutes;
 using std::chrono::seconds;
 
 constexpr Duration kTenYears = hours(24 * 366 * 10);
+constexpr Duration kChecksEvery = hours(24 * 7);  // drills and verification
 
 // "https://HOST:PORT" of one scheme each, as a list or with commas. An entry without a scheme has
 // that of another entry, else `assumed`.
@@ -173,7 +174,8 @@ void ReadProgram(Fields* fields, std::string_view key, std::string* out) {
   *out = std::move(program);
 }
 
-void ReadDrill(Fields* cluster_fields, const Surroundings& surroundings, Cluster* cluster) {
+void ReadDrill(Fields* cluster_fields, Cluster* cluster) {
+  cluster->drill.every = kChecksEvery;
   const yaml::Value* value = cluster_fields->Get("drill");
   if (value == nullptr) return;
   Fields fields(&cluster_fields->faults(), value, cluster_fields->PathOf("drill"), value->line);
@@ -193,20 +195,16 @@ void ReadDrill(Fields* cluster_fields, const Surroundings& surroundings, Cluster
   std::vector<std::pair<int, std::string>> keys;
   fields.Texts("known_keys", &keys);
   for (auto& [line, key] : keys) drill.known_keys.push_back(std::move(key));
-  if (drill.every > Duration(0) && !surroundings.can_decrypt) {
-    fields.Fault("every",
-                 "a drill reads backups, which needs encryption.identity_file on this "
-                 "host; where it must not be, write every: never");
-  }
 }
 
 void ReadVerify(Fields* cluster_fields, Cluster* cluster) {
   // A store's deadline for an object assumes a quarter of this.
   constexpr uint64_t kBandwidthMin = 1'000'000;
+  Verify& verify = cluster->verify;
+  verify = {.every = kChecksEvery, .bandwidth = uint64_t{8} << 20};
   const yaml::Value* value = cluster_fields->Get("verify");
   if (value == nullptr) return;
   Fields fields(&cluster_fields->faults(), value, cluster_fields->PathOf("verify"), value->line);
-  Verify& verify = cluster->verify.emplace(DefaultVerify());
   fields.Time("every", {.min = seconds(10), .max = kTenYears, .word_for_none = "never"},
               &verify.every);
   if (fields.Rate("bandwidth", &verify.bandwidth) && verify.bandwidth < kBandwidthMin) {
@@ -215,8 +213,6 @@ void ReadVerify(Fields* cluster_fields, Cluster* cluster) {
 }
 
 }  // namespace
-
-Verify DefaultVerify() { return {.every = hours(24 * 7), .bandwidth = uint64_t{8} << 20}; }
 
 Cluster ReadCluster(Fields* fields, const Surroundings& surroundings) {
   Cluster cluster;
@@ -232,13 +228,14 @@ Cluster ReadCluster(Fields* fields, const Surroundings& surroundings) {
   ReadStores(fields, surroundings, &cluster);
   ReadBundle(fields, &cluster);
   cluster.retention = ReadRetention(fields, cluster.policy);
-  ReadDrill(fields, surroundings, &cluster);
+  ReadDrill(fields, &cluster);
   ReadVerify(fields, &cluster);
   fields->SecretOf("heartbeat_url", &cluster.heartbeat_url);
   if (fields->Has("heartbeat_url")) {
     fields->Fault("heartbeat_url",
                   "the URL is a secret: write it to a separate file and set heartbeat_url_file");
   }
+  fields->Flag("encryption_key_elsewhere", &cluster.encryption_key_elsewhere);
   fields->Flag("hashkv_by_rpc", &cluster.hashkv_by_rpc);
   cluster.lease_ttl_default = hours(1);
   fields->Time("lease_ttl_default", {.min = seconds(1), .max = kTenYears},

@@ -117,8 +117,8 @@ struct Bundle {
 };
 
 struct Drill {
-  Duration every{0};              // 0: on demand only
-  std::string server = "engram";  // program name or path of an etcd-compatible server
+  Duration every{0};              // 0: none is scheduled, and the verdict needs none
+  std::string server = "engram";  // name or path of the etcd-compatible server that is preferred
   std::vector<std::string> known_keys;
   // Program names or paths; empty: not part of the drill. The last three need the first.
   std::string kube_apiserver;
@@ -145,8 +145,9 @@ struct Cluster {
   Bundle bundle;
   Retention retention;
   Drill drill;
-  // None: the file has no such section, and no pass or drill is ever overdue.
-  std::optional<Verify> verify;
+  Verify verify;
+  // A person keeps the key of values that are encrypted at rest, so no bundle needs to have it.
+  bool encryption_key_elsewhere = false;
   // Whether members are asked for HashKV as a proof; on etcd this holds up writes.
   bool hashkv_by_rpc = false;
   // The TTL of leases whose granted one could not be looked up.
@@ -163,7 +164,7 @@ struct Cluster {
   // Bytes a second of the Snapshot RPC; 0: as fast as it comes; nothing: it yields to those who
   // write (capture/pace.h).
   std::optional<uint64_t> snapshot_bandwidth;
-  // Called once a minute while the cluster is protected.
+  // Called while the cluster is protected.
   Secret heartbeat_url;
 
   friend bool operator==(const Cluster&, const Cluster&) = default;

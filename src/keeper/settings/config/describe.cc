@@ -143,10 +143,10 @@ void DescribeCluster(const Cluster& cluster, std::string* out) {
                         OrWord(keep.window, "none"), keep.hourly, keep.daily, keep.weekly,
                         keep.monthly, keep.keep_proven, OrWord(keep.every, "never")));
   DescribeDrill(cluster.drill, out, &lines);
-  if (const std::optional<Verify>& verify = cluster.verify; verify.has_value()) {
-    lines.Raw("verify", fmt::format("{{every: {}, bandwidth: {}}}", OrWord(verify->every, "never"),
-                                    RateText(verify->bandwidth)));
-  }
+  lines.Raw("verify",
+            fmt::format("{{every: {}, bandwidth: {}}}", OrWord(cluster.verify.every, "never"),
+                        RateText(cluster.verify.bandwidth)));
+  lines.Raw("encryption_key_elsewhere", cluster.encryption_key_elsewhere ? "true" : "false");
   lines.SecretOf("heartbeat_url", cluster.heartbeat_url);
   lines.Raw("hashkv_by_rpc", cluster.hashkv_by_rpc ? "true" : "false");
   lines.Raw("lease_ttl_default", DurationText(cluster.lease_ttl_default));

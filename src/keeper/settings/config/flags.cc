@@ -44,13 +44,10 @@ std::string SettingLine(std::string_view indent, std::string_view key, std::stri
 }
 
 std::string FirstChecksText(const Cluster& cluster) {
-  std::string text;
-  if (cluster.verify.has_value()) {
-    text += fmt::format("    verify: {{every: {}}}  # read back and repair all that is kept\n",
-                        DurationText(cluster.verify->every));
-  }
+  const std::string text =
+      fmt::format("    verify: {{every: {}}}  # read back and repair all that is kept\n",
+                  DurationText(cluster.verify.every));
   const Drill& drill = cluster.drill;
-  if (drill.every == Duration(0)) return text;
   return text + "    drill:  # a test restore\n      every: " + DurationText(drill.every) + "\n" +
          SettingLine("      ", "server", drill.server) +
          SettingLine("      ", "kube_apiserver", drill.kube_apiserver);

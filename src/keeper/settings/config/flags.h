@@ -36,9 +36,6 @@ struct ClusterFlags {
 // A cluster that is kept in `store`, with the defaults for everything else.
 absl::StatusOr<Cluster> ClusterOf(const ClusterFlags& flags, const Store& store);
 
-// What `init` schedules, and what holds where the section `verify` says nothing.
-Verify DefaultVerify();
-
 // The file that `init` writes: short, with comments, and with the retention spelled out. Requires
 // one cluster; `recipients` are the keepers' key and the recovery key.
 std::string FirstConfigText(const Config& config);

@@ -227,8 +227,7 @@ void ReadStores(Fields* root, Config* config) {
 }
 
 void ReadClusters(Fields* root, Config* config) {
-  Surroundings surroundings{.can_decrypt = config->encryption.none() ||
-                                           !config->encryption.identity_file.empty()};
+  Surroundings surroundings;
   for (const Store& store : config->stores) {
     if (!store.name.empty()) surroundings.stores.insert(store.name);
   }

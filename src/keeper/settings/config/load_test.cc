@@ -102,7 +102,8 @@ clusters: [{name: a, endpoints: ["http://127.0.0.1:2379"]}]
   EXPECT_EQ(cluster.retention.every, Duration(0)) << "what nobody spoke of is not deleted";
   EXPECT_THAT(cluster.stores, ElementsAre("disk"));
   EXPECT_TRUE(cluster.bundle.paths.empty());
-  EXPECT_EQ(cluster.drill.every, Duration(0));
+  EXPECT_EQ(cluster.drill.every, hours(7 * 24));
+  EXPECT_EQ(cluster.verify.every, hours(7 * 24));
   EXPECT_THAT(loaded.warnings, ElementsAre(HasSubstr("k.yaml:3: backups are not encrypted")));
 }
 
@@ -365,8 +366,8 @@ TEST(Config, RefusesPoliciesThatCannotHold) {
               HasSubstr("shorter than the snapshot interval"));
   EXPECT_THAT(FaultWith("critical", "staging"), HasSubstr("cannot cover a window"));
   EXPECT_OK(Parse(Replaced(Whole(), "critical", "{like: staging, full_every: 5m}"), "k.yaml"));
-  EXPECT_THAT(FaultWith("  identity_file: /etc/engram-keeper/identity\n", ""),
-              HasSubstr("needs encryption.identity_file"));
+  // Without an identity, the drills of others count.
+  EXPECT_OK(Parse(Replaced(Whole(), "  identity_file: /etc/engram-keeper/identity\n", ""), "k.yaml"));
 }
 
 TEST(Config, RefusesTwoClustersOfOneNameAndWarnsOfSharedEndpoints) {

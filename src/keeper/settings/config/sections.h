@@ -17,7 +17,6 @@ std::string StoreText(const Store& store);
 // What one entry of `clusters` may refer to.
 struct Surroundings {
   std::set<std::string, std::less<>> stores;  // names, also those of stores with faults
-  bool can_decrypt = false;                   // an identity is given, or nothing is encrypted
   bool needs_endpoints = true;
 };
 Cluster ReadCluster(Fields* fields, const Surroundings& surroundings);

@@ -172,6 +172,8 @@ struct Object {
   uint64_t renew_by_seconds = 0;  // kBundle: as in bundle::Report
   // kBundle: as in bundle::Report, or kNoProgram. Empty: not recorded.
   Shared<std::set<std::string>> programs;
+  // kDrill: the set-up with which it passed; see agent/set_up.h.
+  Shared<std::set<std::string>> tested;
 
   std::vector<Proof> proofs;
   std::string suspect;  // why it is not trusted as a successor of the one before; empty: it is

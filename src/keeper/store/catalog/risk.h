@@ -14,6 +14,7 @@ enum class RiskKind {
   kClusterSplit,
   kClusterUnknown,
   kClusterSilent,
+  kClusterRefuses,
   kQuorumLost,
   kNoRestorePoint,
   kRestorePointOverdue,
@@ -21,6 +22,7 @@ enum class RiskKind {
   kClockChanged,
   kStoreUnreadable,
   kStoreLags,
+  kStoresOnMemberDisk,
   kRecipientsDiffer,
   kSnapshotDamaged,
   kSnapshotDistrusted,
@@ -34,6 +36,7 @@ enum class RiskKind {
   kBundleOverdue,
   kDrillFailed,
   kDrillOverdue,
+  kUntested,
   kVerificationOverdue,
   kDaemonProblem,
 };

@@ -52,6 +52,13 @@ UploadResult Upload(base::Files& files, const std::string& path, const catalog::
     put = ReplaceDamagedCopy(store, object, content, signer, deadline(object.stored_bytes));
     if (absl::IsAlreadyExists(put)) return {put, Obstacle::kNameTaken};
   }
+  // A bucket's Put has compared a checksum, or read the object back. A directory confirms nothing.
+  if (put.ok() && object.kind == catalog::Kind::kFull && !store.traits().remote) {
+    put = ConfirmSize(store, object, deadline(0));
+    if (!put.ok()) return {put};
+    return {stores::VerifyObject(store, object.name, object.stored_bytes, *digest,
+                                 deadline(object.stored_bytes))};
+  }
   return {put.ok() && !IsRemoteSegment(store, object) ? ConfirmSize(store, object, deadline(0))
                                                       : put};
 }

@@ -20,9 +20,9 @@ struct UploadResult {
   Obstacle obstacle = Obstacle::kNone;
 };
 
-// Uploads the file at `path` and confirms its size. Only this writer uses the object's name, so
-// other bytes under it are a damaged copy and are replaced, unless they have a manifest that is not
-// this object's as signed by `signer`.
+// Uploads the file at `path` and confirms its size, or of a snapshot its content. Only this writer
+// uses the object's name, so other bytes under it are a damaged copy and are replaced, unless they
+// have a manifest that is not this object's as signed by `signer`.
 UploadResult Upload(base::Files& files, const std::string& path, const catalog::Object& object,
                     stores::Store& store, const vault::VerifyingKey& signer,
                     absl::FunctionRef<stores::Deadline(uint64_t bytes)> deadline);

@@ -134,6 +134,7 @@ catalog::Object ReadObject(Fields& in, bool with_parts) {
   o.strain = in.Text("strain", false);
   o.renew_by_seconds = in.Count("renew_by_seconds", false);
   o.programs = in.SetOfTexts("programs", false);
+  o.tested = in.SetOfTexts("tested", false);
   o.suspect = in.Text("suspect", false);
   o.note = in.Text("note", false);
   in.Objects("proofs", [&](Fields& f) { o.proofs.push_back(ReadProof(f)); });

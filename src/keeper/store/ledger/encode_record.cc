@@ -85,6 +85,7 @@ json ObjectJson(const catalog::Object& o) {
   Put(out, "strain", o.strain);
   Put(out, "renew_by_seconds", o.renew_by_seconds);
   Put(out, "programs", o.programs);
+  Put(out, "tested", o.tested);
   Put(out, "suspect", o.suspect);
   Put(out, "note", o.note);
   if (!o.proofs.empty()) {

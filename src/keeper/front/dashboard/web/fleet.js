@@ -29,7 +29,7 @@ export function overviewFacts(overview) {
   return facts(
     ['RPO now', status.rpo_seconds === undefined ? 'Unknown' : spanText(status.rpo_seconds), 'would be lost'],
     ['RTO at last drill', drill ? (drill.passed ? spanText(drill.rto_seconds) : 'Failed') : unknown.includes('last_drill') ? 'Unknown' : 'No drill yet',
-      drill && agoText(parseTime(drill.began), now)],
+      drill && !drill.passed ? agoText(parseTime(drill.began), now) : status.proof],
     ['Next snapshot', !next ? 'Unknown' : untilNext > 0 ? `in ${roughText(untilNext)}` : untilNext > -5 * MINUTE ? 'Due now' : 'Overdue',
       last && `last one ${agoText(parseTime(last), now)}`],
     ['Stores', stores.some((store) => store.state === 'unknown') ? 'Unknown' : `${stores.length - faulty.length} of ${stores.length} ok`,

@@ -1,0 +1,62 @@
+#include "agent/evidence.h"
+
+#include <string>
+#include <utility>
+#include <vector>
+
+#include "agent/daemon_files.h"
+#include "agent/member_disk.h"
+#include "agent/state_file.h"
+#include "base/status.h"
+#include "capture/quorum.h"
+
+namespace agent {
+namespace {
+
+constexpr base::Duration kAskClusterTimeout = std::chrono::seconds(3);
+
+}  // namespace
+
+absl::StatusOr<capture::HistoryMark> AskCluster(repository::Environment env,
+                                                const config::Cluster& cluster,
+                                                const capture::ExpectedHistory& expected,
+                                                std::unique_ptr<capture::Cluster>* opened) {
+  if (*opened == nullptr) {
+    auto made = repository::OpenCluster(env, cluster);
+    if (!made.ok() && capture::IsUnreachable(made.status())) return made.status();
+    // A password or certificate that cannot be read is as good as a wrong one.
+    if (!made.ok()) return absl::UnauthenticatedError(made.status().message());
+    *opened = *std::move(made);
+  }
+  (*opened)->Expect(expected);
+  return (*opened)->Now(kAskClusterTimeout);
+}
+
+StoreSummary SummarizeStores(const repository::Repository& stored) {
+  std::vector<std::string> unopened;
+  for (const repository::OpenedStore& store : stored.stores()) {
+    if (store.store == nullptr) unopened.push_back(store.name);
+  }
+  StoreSummary summary =
+      Summarize(stored.cluster(), stored.catalog(), unopened, stored.env().clock.Wall(),
+                stored.config().encryption.recipients);
+  summary.on_member_disk = StoresAreOnMemberDisk(stored.env(), stored.config(), stored.cluster());
+  return summary;
+}
+
+Evidence GatherEvidence(const repository::Repository& of, absl::StatusOr<StoreSummary> stores,
+                        const capture::ExpectedHistory& expected,
+                        std::unique_ptr<capture::Cluster>* opened) {
+  const repository::Environment env = of.env();
+  const std::string& state_dir = of.config().state_dir;
+  const std::string& name = of.cluster().name;
+  return {.stores = std::move(stores),
+          .cluster = AskCluster(env, of.cluster(), expected, opened),
+          .daemon_problems = LoadProblems(env, state_dir, name),
+          .scheduled_drill = LoadDrillRecord(env, state_dir, name).last,
+          .last_tested = LoadLastTested(env, state_dir, name),
+          .schedules = LoadSchedules(env, state_dir, name),
+          .clock = LoadState(env.files, StatePath(state_dir, name)).value_or(StateFile()).clock};
+}
+
+}  // namespace agent

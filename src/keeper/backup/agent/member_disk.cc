@@ -1,0 +1,75 @@
+#include "agent/member_disk.h"
+
+#include <fmt/format.h>
+#include <sys/sysmacros.h>
+
+#include <algorithm>
+#include <filesystem>
+#include <optional>
+#include <set>
+#include <string>
+#include <system_error>
+#include <vector>
+
+#include "agent/daemon_files.h"
+#include "base/log.h"
+#include "bundle/needs.h"
+#include "repository/repository.h"
+
+namespace agent {
+namespace {
+
+// Through partitions, and through the devices that LVM, RAID and dm-crypt are made of.
+void AddDisksBelow(const std::filesystem::path& device, std::set<std::string>* disks) {
+  std::error_code error;
+  const std::filesystem::path real = std::filesystem::canonical(device, error);
+  if (error) return;
+  if (std::filesystem::exists(real / "partition", error))
+    return AddDisksBelow(real.parent_path(), disks);
+  disks->insert(real.filename());
+  for (std::filesystem::directory_iterator part(real / "slaves", error), end; part != end;
+       part.increment(error)) {
+    AddDisksBelow(part->path(), disks);
+  }
+}
+
+// The file system of `path`, and the block devices below it. Empty if it cannot be seen.
+std::set<std::string> DisksOf(base::Files& files, const std::string& path) {
+  const auto info = files.Stat(path);
+  if (!info.ok()) return {};
+  const std::string number = fmt::format("{}:{}", major(info->device), minor(info->device));
+  std::set<std::string> disks = {number};
+  AddDisksBelow("/sys/dev/block/" + number, &disks);
+  return disks;
+}
+
+}  // namespace
+
+bool StoresAreOnMemberDisk(repository::Environment env, const config::Config& config,
+                           const config::Cluster& cluster) {
+  std::set<std::string> folders;
+  for (const std::string& name : cluster.stores) {
+    const config::Store& store = *config.FindStore(name);
+    if (store.type != config::Store::Type::kFile) return false;
+    folders.insert(store.path);
+  }
+  const std::string data_dir = bundle::MemberDataDir(cluster.bundle.paths);
+  if (data_dir.empty()) return false;
+
+  const std::set<std::string> saved = LoadOnMemberDisk(env, config.state_dir, cluster.name);
+  const std::set<std::string> of_member = DisksOf(env.files, data_dir);
+  if (of_member.empty()) return std::ranges::includes(saved, folders);
+
+  std::set<std::string> found = folders;
+  std::erase_if(found, [&](const std::string& folder) {
+    return std::ranges::none_of(DisksOf(env.files, folder),
+                                [&](const std::string& disk) { return of_member.contains(disk); });
+  });
+  if (found != saved && repository::MayRecord(env, config)) {
+    const absl::Status noted = SaveOnMemberDisk(env, config.state_dir, cluster.name, found);
+    if (!noted.ok()) LOG_WARN("cannot note the stores on the member's disk", {"error", noted});
+  }
+  return found == folders;
+}
+
+}  // namespace agent

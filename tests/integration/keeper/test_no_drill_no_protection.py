@@ -1,0 +1,138 @@
+"""With the default settings, "protected" means that a drill has passed with the present set-up."""
+import json
+import os
+import shutil
+from collections.abc import Callable
+from pathlib import Path
+from typing import Any
+
+import pytest
+from engram_testing import wait_for
+from rig import ENGRAM, KEEPER, UNPROVEN, Keeper, Rig
+from test_backup_loss import add_store, shift_clock
+
+NewRig = Callable[..., Rig]
+SECRET = "/registry/secrets/default/a"
+
+
+def status(keeper: Keeper) -> Any:
+    return keeper.json("status")[0]
+
+
+def risks(keeper: Keeper) -> str:
+    return "; ".join(status(keeper)["risks"])
+
+
+def phases(keeper: Keeper) -> dict[str, str]:
+    return {phase["name"]: phase["text"] for phase in keeper.json("drill", "run")["phases"]}
+
+
+@pytest.fixture
+def r(new_rig: NewRig) -> Rig:
+    made = new_rig("engram", segment=0)
+    made.keeper.configure(self_checks=True)
+    made.client.put("/a", "1")
+    return made
+
+
+def test_the_daemon_drills_and_verifies_at_once_and_again_for_a_new_store(r: Rig) -> None:
+    keeper = r.keeper
+    keeper.ok("backup")
+    assert keeper.json("drill", "history") == [] and status(keeper)["proof"] == "untested: no drill yet"
+    keeper.fails(UNPROVEN, "status", "--check")
+    keeper.start()
+    wait_for("protection", lambda: keeper.metric("protected") == 1)
+    assert "restored and served" in keeper.ok("status", "--check").out
+    wait_for("the verification", lambda: "read back all that a store keeps" in keeper.log())
+    keeper.stop()
+
+    add_store(keeper, "second")
+    keeper.ok("copy")
+    assert status(keeper)["protected"] and status(keeper)["proof"] == "untested: the set-up has changed"
+    shift_clock(keeper, 3600)
+    assert "no drill has passed with store second" in risks(keeper)
+    keeper.env = None
+    keeper.start()
+    wait_for("the second drill", lambda: keeper.metric("tested") == 1)
+    assert [one["result"] for one in keeper.json("drill", "history")] == ["passed", "passed"]
+
+
+def test_an_upgrade_keeps_its_verdict_for_an_hour_and_restarts_do_not_prolong_that(r: Rig) -> None:
+    keeper = r.keeper
+    keeper.ok("backup")
+    (keeper.state_dir / "clusters/prod/tested.json").unlink()  # release 0.3 has none
+    keeper.ok("backup")
+    assert status(keeper)["protected"] and not status(keeper)["tested"]
+    shift_clock(keeper, 3600)
+    keeper.ok("backup")
+    assert "no drill has passed" in risks(keeper)
+
+
+def test_keepers_that_share_a_store_run_one_drill_which_serves_one_without_an_identity(new_rig: NewRig) -> None:
+    r = new_rig("engram")
+    one = r.keeper
+    others = [r.another_keeper(name) for name in ("two", "three")]
+    for keeper in (one, *others):
+        keeper.configure(self_checks=True, stores=one.stores, sign=one.sign, recipients=one.recipients, identity=one.identity)
+        keeper.ok("backup")
+    keepers = sorted((one, *others), key=lambda keeper: keeper.json("backup")["name"].split("/")[2])
+    keepers[-1].configure(identity=None)
+    for keeper in keepers:
+        keeper.start(wait=False)
+    wait_for("protection", lambda: all(keeper.metric("protected") == 1 for keeper in keepers))
+    assert len(one.json("drill", "history")) == 1
+    assert "a drill failed" not in keepers[-1].log()
+
+
+def test_a_store_whose_newest_snapshot_is_damaged_does_not_count_as_drilled(r: Rig) -> None:
+    add_store(r.keeper, "second")
+    r.keeper.ok("backup")
+    (copy,) = r.keeper.objects(1, "fulls")
+    damaged = bytearray(copy.read_bytes())
+    damaged[-1] ^= 1
+    copy.chmod(0o600)
+    copy.write_bytes(damaged)
+    assert "does not count for store second" in r.keeper.ok("drill", "run").err
+    assert "the newest snapshot is damaged" in risks(r.keeper)
+
+
+def test_encrypted_values_need_their_key_in_a_bundle_or_a_persons_word(r: Rig) -> None:
+    keeper = r.keeper
+    keeper.ok("backup")
+    keeper.ok("drill", "run")
+    r.client.put(SECRET, "k8s:enc:aescbc:v1:k:" + "y" * 48)
+    keeper.ok("backup")
+    assert "no bundle has the key" in risks(keeper) and "no drill has passed with key k8s:enc:aescbc:v1:k:" in risks(keeper)
+    keeper.fails(UNPROVEN, "drill", "run")
+    keeper.configure(cluster_more="encryption_key_elsewhere: true")
+    assert phases(keeper)["decryption configuration"] == "not checked: the key is kept elsewhere"
+    assert "key kept elsewhere" in keeper.ok("status", "--check").out
+
+
+def test_a_drill_uses_a_server_that_can_open_the_data_or_none(r: Rig, monkeypatch: pytest.MonkeyPatch) -> None:
+    keeper, programs = r.keeper, r.folder / "bin"
+    programs.mkdir()
+    shutil.copy(KEEPER, programs)  # the keeper also looks beside itself
+    monkeypatch.setattr("rig.KEEPER", str(programs / "engram-keeper"))
+    keeper.env = {**os.environ, "PATH": str(programs)}
+    keeper.ok("backup")
+
+    def install(name: str, version: str, command: str) -> None:
+        Path(programs / name).write_text(f'#!/bin/sh\n[ $1 = --version ] && echo "etcd Version: {version}" && exit\n{command}\n')
+        Path(programs / name).chmod(0o755)
+
+    assert phases(keeper)["server"] == "not started: neither engram nor etcd is installed"
+    assert "restored, no server started" in keeper.ok("status", "--check").out
+    install("engram", "3.6.0", "exit 1")
+    assert phases(keeper)["server"] == "not started: no installed server opens data of etcd 3.7.0"
+
+    # All else is checked all the same.
+    keeper.configure(cluster_more="drill: {known_keys: [/a, /b]}")
+    r.client.put(SECRET, "k8s:enc:aescbc:v1:k:" + "y" * 48)
+    keeper.ok("backup")
+    failed = keeper.fails(UNPROVEN, "drill", "run", "-o", "json")
+    assert failed.json["findings"] == ["known keys", "decryption configuration"] and "/b is missing" in json.dumps(failed.json), failed
+
+    keeper.configure(cluster_more="encryption_key_elsewhere: true")
+    install("etcd", "3.10.0", f'exec {ENGRAM} "$@"')
+    assert phases(keeper)["start, healthy, leader"].startswith("etcd ")
