@@ -43,7 +43,6 @@ spec:
         - --snapshot-count=10000
         - --watch-progress-notify-interval=5s
       env:
-        - {name: ETCD_ENGRAM_AUTOPILOT, value: "true"}
         - {name: ETCD_ENGRAM_CLUSTER_RECORD, value: /etc/kubernetes/pki/engram/cluster-record}
       resources:
         requests:

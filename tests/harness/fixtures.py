@@ -33,6 +33,12 @@ def seed():
 
 
 @pytest.fixture
+def without_autopilot(monkeypatch):
+    """Members that the test starts behave as etcd, unless their flags say --engram-autopilot."""
+    monkeypatch.setenv("ETCD_ENGRAM_AUTOPILOT", "false")
+
+
+@pytest.fixture
 def new_cluster(tmp_path, cleanup):
     """Makes clusters without members."""
     numbers = itertools.count()

@@ -110,7 +110,7 @@ class Member(Node):
         return self.program.endswith("/etcd")
 
     def command(self):
-        command = super().command() + self.site.flags + ([] if self.is_etcd else ["--engram-autopilot"])
+        command = super().command() + self.site.flags
         return self.site.names.around(command) if self.site.names else command
 
     def client(self, seconds=60):

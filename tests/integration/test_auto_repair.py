@@ -18,6 +18,7 @@ from test_cluster_status import status
 from test_corruption import alarms, assert_does_not_serve, change_a_value, db_of, member_id, wait_as_leader
 from test_self_replacement import leave_an_interrupted_first_start
 
+pytestmark = pytest.mark.usefixtures("without_autopilot")
 REPAIR = ["--engram-auto-repair"]
 REPLACED = "replaced the db with one that a majority"
 slow = pytest.mark.slow

@@ -251,6 +251,7 @@ def test_a_member_that_catches_up_raises_no_alarm(cluster: Cluster) -> None:
     assert not absent.says("raising alarm")
 
 
+@pytest.mark.usefixtures("without_autopilot")
 def test_a_member_with_a_smaller_quota_raises_the_alarm(cluster: Cluster) -> None:
     small = cluster.add_node("small", args=[f"--quota-backend-bytes={MIB}", "--engram-quota-counts-live-pages"])
     large = cluster.add_node("large", args=PLAIN)
@@ -261,6 +262,7 @@ def test_a_member_with_a_smaller_quota_raises_the_alarm(cluster: Cluster) -> Non
     assert [alarm["memberID"] for alarm in alarms(large)] == [small.status()["header"]["member_id"]]
 
 
+@pytest.mark.usefixtures("without_autopilot")
 def test_an_alarm_that_history_raised_ends(new_member: NewMember) -> None:
     node = new_member(args=PLAIN + QUICK)
     count = fill(node, itertools.repeat("/app/hot/k"), "v" * 250_000)

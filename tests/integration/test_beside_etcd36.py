@@ -65,6 +65,7 @@ def test_a_txn_with_a_range_at_a_revision_has_one_effect(mixed):
     mixed.check_equal(mixed.nodes)
 
 
+@pytest.mark.usefixtures("without_autopilot")
 def test_txns_that_only_newer_members_would_refuse_are_not_proposed(mixed):
     ours = mixed.nodes[0]
     alarm = {"memberID": 5, "alarm": "NOSPACE"}

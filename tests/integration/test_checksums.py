@@ -15,6 +15,7 @@ from harness.cluster import Cluster, Node
 from harness.db_file import PAGE, flip, newest_meta, pages_in_use
 from harness.programs import release_program, server_program
 
+pytestmark = pytest.mark.usefixtures("without_autopilot")
 SLOW = pytest.mark.slow
 SCRUB = "--engram-scrub-interval=100ms"
 QUICK = ["--election-timeout=500", "--heartbeat-interval=50"]

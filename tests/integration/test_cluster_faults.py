@@ -99,6 +99,7 @@ def restore(snapshot, node, data_dir):
 
 
 @pytest.mark.parametrize("origin", ["new", "restored"])
+@pytest.mark.usefixtures("without_autopilot")
 def test_a_swapped_db_file_is_completed_from_the_log_or_refused(origin, tmp_path, cluster, new_member):
     cluster.start_new(3)
     victim, other, _ = cluster.nodes
@@ -134,6 +135,7 @@ def test_a_swapped_db_file_is_completed_from_the_log_or_refused(origin, tmp_path
     cluster.check_equal(cluster.nodes)
 
 
+@pytest.mark.usefixtures("without_autopilot")
 def test_a_copy_of_a_data_directory_starts_only_once_the_original_has_stopped(cluster):
     original = cluster.start_new(3).followers()[0]
     original.stop()

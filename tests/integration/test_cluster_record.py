@@ -37,6 +37,7 @@ def test_a_wiped_founder_that_comes_up_first_waits_for_its_cluster(cluster: Clus
 
 
 @pytest.mark.parametrize("then", ["restore", "start afresh"])
+@pytest.mark.usefixtures("without_autopilot")
 def test_a_wiped_majority_founds_nothing(cluster: Cluster, tmp_path: Path, then: str) -> None:
     records = dict([recorded(cluster, "m1", AUTOPILOT), recorded(cluster, "m2")])
     cluster.add_node("m3", args=QUICK)
@@ -149,6 +150,7 @@ def test_a_restore_without_flags_is_reported(member: Node, tmp_path: Path) -> No
 
 
 @pytest.mark.parametrize("then", ["join", "keep its data"])
+@pytest.mark.usefixtures("without_autopilot")
 def test_a_member_that_was_not_restored_with_the_others_does_not_undo_that(cluster: Cluster, tmp_path: Path, then: str) -> None:
     old, *restored = cluster.start_new(3, args=[*QUICK, AUTOPILOT]).nodes
     old.put("kept", "v")

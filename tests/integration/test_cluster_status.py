@@ -2,6 +2,7 @@
 import json
 import subprocess
 
+import pytest
 from engram_testing import BIN, wait_for
 from harness.cluster import Cluster, Node
 from harness.programs import server_program
@@ -38,6 +39,7 @@ def test_a_member_that_runs_on_deleted_files_does_not_count(cluster: Cluster) ->
     assert [status(first, *args).returncode for args in ([], ["--can-stop=m1"], ["--can-stop=m2"])] == [1, 1, 0]
 
 
+@pytest.mark.usefixtures("without_autopilot")
 def test_an_alarm_is_unhealthy_and_forbids_no_stop(cluster: Cluster) -> None:
     node = cluster.start_new(3).leader()
     node.ok("/v3/maintenance/alarm", {"action": "ACTIVATE", "alarm": "NOSPACE", "memberID": 171})

@@ -12,6 +12,7 @@ from engram_testing import BIN, b64, wait_for
 from harness.db_file import without_checksums
 from server_testing import server_program
 
+pytestmark = pytest.mark.usefixtures("without_autopilot")
 AT_START = ["--feature-gates=InitialCorruptCheck=true"]
 PERIODIC = ["--corrupt-check-time=200ms"]
 AT_COMPACTION = ["--feature-gates=CompactHashCheck=true", "--compact-hash-check-time=200ms"]

@@ -132,6 +132,7 @@ def test_a_db_file_that_root_defragments_keeps_its_owner(member):
 
 
 @pytest.mark.parametrize("fault", ["lost part of its log", "different histories"])
+@pytest.mark.usefixtures("without_autopilot")
 def test_check_passes_no_directory_that_a_start_refuses(member, fault):
     for i in range(10):
         member.put("k", str(i))
@@ -153,6 +154,7 @@ def test_check_passes_no_directory_that_a_start_refuses(member, fault):
     assert member.start(wait=False).process.wait(60) == 1 and member.says(fault)
 
 
+@pytest.mark.usefixtures("without_autopilot")
 def test_a_copy_whose_wal_is_older_than_its_db_is_refused_with_a_restore_that_works(member, tmp_path):
     copy = tmp_path / "copy"
     shutil.copytree(f"{member.data_dir}/member/wal", copy / "member/wal", ignore=shutil.ignore_patterns("*.tmp"))

@@ -9,6 +9,7 @@ from harness.disks import Syncs
 from harness.limits import traced_syncs
 from raw_grpc import field, successes
 
+pytestmark = pytest.mark.usefixtures("without_autopilot")
 DEFRAGMENT_AT_START = "--bootstrap-defrag-threshold-megabytes=1"
 ENDLESS_COMPACTIONS = ["--compaction-batch-limit=1", "--compaction-sleep-interval=1h"]
 

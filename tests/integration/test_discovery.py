@@ -143,7 +143,9 @@ def join_scenario(resolver):
         second = Discovering(made, "b", "--initial-cluster-state=existing")
         first.ok("/v3/cluster/member/add", {"peerURLs": [f"http://b.engram.test:{second.peer_port}"]})
         second.args.append(f"--initial-cluster=b=http://127.0.0.1:{second.peer_port},a=http://a.engram.test:{first.peer_port}")
+        second.args.append("--engram-autopilot=false")
         assert "unmatched member while checking PeerURLs" in second.refusal()
+        second.args.pop()
 
         # The record of a new host may appear after its member has started.
         del resolver.hosts["b.engram.test"]

@@ -202,6 +202,7 @@ def test_disputed_members_that_all_restart_serve_once_the_wrong_db_is_gone(clust
     assert {node.get("k3")["kvs"][0]["value"] for node in nodes} == {b64("precious-3")}
 
 
+@pytest.mark.usefixtures("without_autopilot")
 def test_members_that_joined_by_snapshot_get_their_votes_without_a_restart(cluster: Cluster) -> None:
     args = ["--feature-gates=InitialCorruptCheck=true", "--snapshot-count=20", "--snapshot-catchup-entries=5"]
     (first,) = cluster.start_new(1, args=args).nodes

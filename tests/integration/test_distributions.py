@@ -178,6 +178,7 @@ def test_engram_starts_and_restarts(distribution: Distribution, add_member: Call
 
 
 @each_distribution
+@pytest.mark.usefixtures("without_autopilot")
 def test_the_corruption_checks_are_on(distribution: Distribution, add_member: Callable[..., Member]) -> None:
     (gates,) = re.findall(r'"feature-gates":"([^"]*)"', add_member(distribution).start().output())
     assert "InitialCorruptCheck=true" in gates

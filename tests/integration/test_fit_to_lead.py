@@ -4,6 +4,7 @@ from engram_testing import b64, wait_for
 from harness.db_file import without_checksums
 from test_data_directory import restore, save
 
+pytestmark = pytest.mark.usefixtures("without_autopilot")
 AT_START = "--feature-gates=InitialCorruptCheck=true"
 SHORT_LOG = ["--snapshot-count=10", "--snapshot-catchup-entries=5"]
 slow = pytest.mark.slow

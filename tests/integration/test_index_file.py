@@ -95,6 +95,7 @@ def damage_first_value(node: Node) -> None:
         flip(node.db, at)
 
 
+@pytest.mark.usefixtures("without_autopilot")
 def test_a_large_db_is_verified_after_the_start_and_then_refused(new_member: Callable[..., Node]) -> None:
     member = new_member(args=QUICK)
     fill_large(member)
@@ -120,6 +121,7 @@ def test_a_large_db_is_verified_before_it_founds_a_new_cluster(new_member: Calla
 
 @pytest.mark.slow
 @pytest.mark.parametrize("flag", ["--engram-autopilot", "--engram-auto-repair"])
+@pytest.mark.usefixtures("without_autopilot")
 def test_a_large_db_is_repaired(cluster: Cluster, flag: str) -> None:
     fill_large(cluster.start_new(3, args=[flag]).leader())
     victim = cluster.followers()[0]

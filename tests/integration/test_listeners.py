@@ -2,6 +2,7 @@
 import contextlib
 import http.client
 import json
+import os
 import socket
 import ssl
 import subprocess
@@ -136,9 +137,10 @@ def test_the_metrics_port_responds_after_a_restart_without_a_quorum(cluster):
     wait_for("readiness", lambda: http_get(port, "/readyz") == (200, "ok\n"))
 
 
+@pytest.mark.usefixtures("without_autopilot")
 def test_each_flag_without_effect_is_logged_once(tmp_path, new_member):
     def warned(args, environment=None):
-        server = new_member(args=args, env=environment)
+        server = new_member(args=args, env={**os.environ, **(environment or {})})
         return sorted(json.loads(line)["flag"] for line in server.output().splitlines() if "flag has no effect" in line)
 
     assert warned(["--feature-gates=InitialCorruptCheck=true,CompactHashCheck=true", "--compact-hash-check-time=1m", "--corrupt-check-time=1h"]) == []

@@ -11,6 +11,7 @@ from engram_testing import ENGRAM, b64, wait_for
 from raw_grpc import field, successes
 from server_testing import server_program
 
+pytestmark = pytest.mark.usefixtures("without_autopilot")
 KEYS = [b"a", b"b", b"c", b"d", b"\xff"]
 EXTREMES = [-(2**63), -2, -1, 0, 1, 2**31, 2**32, 2**32 + 1, 2**63 - 1]
 NINE = b"\xff" * 9

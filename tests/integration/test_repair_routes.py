@@ -10,6 +10,7 @@ from harness.certificates import LOOPBACK, Pki, extended_usage, names
 from harness.cluster import Node
 from harness.programs import release_program
 
+pytestmark = pytest.mark.usefixtures("without_autopilot")
 REPLACED = "replaced the db with one that a majority"
 
 

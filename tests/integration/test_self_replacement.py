@@ -259,6 +259,7 @@ def test_a_member_that_is_wiped_again_while_it_joins(cluster: Cluster, state: st
 
 @SLOW
 @pytest.mark.parametrize("others", ["engram", "etcd"])
+@pytest.mark.usefixtures("without_autopilot")
 def test_wiping_the_corrupt_member_ends_its_alarm(cluster: Cluster, others: str) -> None:
     victim, other = beside(cluster, others), cluster.nodes[1]
     old_id = members(victim)[victim.peer_url]["ID"]
@@ -385,6 +386,7 @@ def test_a_lone_member_keeps_its_damaged_files(cluster: Cluster) -> None:
 
 
 @SLOW
+@pytest.mark.usefixtures("without_autopilot")
 def test_without_autopilot_a_wiped_member_stays_down(cluster: Cluster) -> None:
     victim, other, _ = cluster.start_new(3, args=QUICK).nodes
     wait_for("all to be published", lambda: all(member.get("clientURLs") for member in members(other).values()))

@@ -14,6 +14,7 @@ from harness.programs import debian_packages, server_program
 from raw_grpc import varint
 from test_data_directory import restore, save
 
+pytestmark = pytest.mark.usefixtures("without_autopilot")
 ENGRAMUTL = Path(ENGRAM).with_name("engramutl")
 
 

@@ -12,6 +12,7 @@ import pytest
 from engram_testing import BIN, b64, free_port
 from server_testing import server_program
 
+pytestmark = pytest.mark.usefixtures("without_autopilot")
 COUNTS = ("keys", "bytes", "history_versions", "history_bytes", "writes")
 
 

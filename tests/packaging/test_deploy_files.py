@@ -41,11 +41,10 @@ def test_pods_and_pages_name_the_current_image():
 
 
 @pytest.mark.parametrize("manifest", MEMBERS, ids=lambda path: path.stem)
-def test_the_server_accepts_a_pods_flags_and_they_turn_on_autopilot_but_no_alarm(manifest):
+def test_the_server_accepts_a_pods_flags_and_they_ask_for_no_alarm(manifest):
     _, *flags = container_of(manifest)["command"]
     assert "etcd Version" in run(f"{BIN}/engram", *flags, "--version")
     assert not any("CompactHashCheck" in flag for flag in flags)
-    assert {"name": "ETCD_ENGRAM_AUTOPILOT", "value": "true"} in container_of(manifest)["env"]
 
 
 def test_the_pods_and_the_unit_may_write_their_cluster_record():
@@ -71,10 +70,9 @@ def test_a_unit_never_stops_restarting(unit):
     assert re.findall(r"^StartLimit.*", (DEPLOY / unit).read_text(), re.M) == ["StartLimitIntervalSec=0"]
 
 
-def test_the_settings_file_is_as_released_and_the_unit_turns_on_autopilot():
+def test_the_settings_file_is_as_released():
     """If it changed, dpkg would stop each upgrade of a member that has edited it, and ask. New defaults go into the unit."""
     assert hashlib.sha256((DEPLOY / "systemd/engram.env").read_bytes()).hexdigest() == "1d6b2937ce588b30ff7c7fb366059e7a3b193bd4833a039629fc5d1736372d81"
-    assert "\nEnvironment=ETCD_ENGRAM_AUTOPILOT=true\n" in (DEPLOY / "systemd/engram.service").read_text()
 
 
 def test_every_metric_of_the_dashboard_is_exported(tmp_path):

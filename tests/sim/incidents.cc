@@ -197,7 +197,7 @@ void Incidents::LoseFounderTwice() {
       cluster_.network().Cut(founder, *other, unreachable);
       cluster_.network().Cut(*other, founder, unreachable);
     }
-    Wipe(founder, /*unnoticed=*/!has_record && unreachable > seconds(1));
+    Wipe(founder, /*unnoticed=*/!has_record && unreachable > milliseconds(200));
     if (has_record) cluster_.rules().OnPastSeen(founder);
     AwaitVote(founder);
   }

@@ -141,7 +141,7 @@ struct Config {
   bool quota_counts_live_pages = false;
   bool auto_disarm_no_space = false;
   bool auto_repair = false;
-  bool autopilot = false;
+  bool autopilot = true;
   std::string autopilot_credentials_file;
   std::string cluster_record;
   // CompactHashCheck is on by the operator's word, not only by autopilot's.

@@ -439,8 +439,8 @@ std::vector<Flag> MakeFlags() {
       {"engram-auto-repair", FlagType::kBool, Bool(M(auto_repair)), "", kUnsafe,
        "Compare the db with the peers' at each start, and replace it with theirs if it is wrong."},
       {"engram-autopilot", FlagType::kBool, Bool(M(autopilot)), "", kUnsafe,
-       "Handle incidents without an operator. Also turns on the corruption checks and the three "
-       "flags above, unless they are given."},
+       "Handle incidents without an operator (default true). Turns on the corruption checks and "
+       "the three flags above, unless they are given. With false, the member behaves as etcd."},
       {"engram-autopilot-credentials-file", FlagType::kString,
        String(M(autopilot_credentials_file)), "", kUnsafe,
        "File with USER:PASSWORD of a root user, with which a member replaces itself under auth."},
@@ -568,7 +568,7 @@ absl::Status ApplyEnvironment(const std::vector<std::string>& environment, Confi
     }
     if (value.empty()) continue;
     if (config->IsGiven(std::string(flag->name))) {
-      // The shipped files set these variables.
+      // A unit or a pod may set these variables.
       if (flag->name == "engram-autopilot" || flag->name == "engram-cluster-record") continue;
       base::Log(base::LogLevel::kFatal, "", base::CallerText("flags/flag.cc", __LINE__),
                 "conflicting environment variable is shadowed by corresponding command-line flag "

@@ -38,8 +38,8 @@ TEST(Autopilot, TurnsOnWhatIsNotGiven) {
                              IsEnabled(gates, "InitialCorruptCheck"),
                              IsEnabled(gates, "CompactHashCheck")};
   };
-  EXPECT_THAT(settings({}, {}), testing::Each(false));
-  EXPECT_THAT(settings({"--engram-autopilot"}, {}), testing::Each(true));
+  EXPECT_THAT(settings({}, {}), testing::Each(true));
+  EXPECT_THAT(settings({}, {"ETCD_ENGRAM_AUTOPILOT=false"}), testing::Each(false));
   EXPECT_THAT(settings({"--engram-autopilot=false"}, {"ETCD_ENGRAM_AUTOPILOT=true"}),
               testing::Each(false));
   EXPECT_THAT(settings({"--feature-gates=CompactHashCheck=false", "--engram-auto-repair=false"},

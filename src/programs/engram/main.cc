@@ -139,7 +139,7 @@ int Run(const std::vector<std::string>& args, const std::string& program) {
       return kExitFailure;
     }
     if (!loaded.ok()) return refuse(loaded);
-    // The shipped files set these two. They apply unless the file has their keys.
+    // A unit or a pod may set these two. They apply unless the file has their keys.
     std::erase_if(environment, [](const std::string& entry) {
       return !entry.starts_with("ETCD_ENGRAM_AUTOPILOT=") &&
              !entry.starts_with("ETCD_ENGRAM_CLUSTER_RECORD=");

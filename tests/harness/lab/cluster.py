@@ -75,8 +75,9 @@ class Lab:
         repository, tag = self.engram_image.split("/etcd:")
         etcd = {"imageRepository": repository, "imageTag": tag} if server == "engram" else {"imageTag": KUBEADM_ETCD.split(":")[1]}
         if autopilot:
-            etcd["extraArgs"] = [{"name": "engram-autopilot", "value": "true"},
-                                 {"name": "engram-cluster-record", "value": "/etc/kubernetes/pki/etcd/cluster-record"}]
+            etcd["extraArgs"] = [{"name": "engram-cluster-record", "value": "/etc/kubernetes/pki/etcd/cluster-record"}]
+        elif server == "engram":
+            etcd["extraArgs"] = [{"name": "engram-autopilot", "value": "false"}]
         template = string.Template((HERE / "kubeadm.yaml").read_text())
         first.write("/root/kubeadm.yaml", template.substitute(version=self.version, etcd=json.dumps(etcd), request_timeout=request_timeout))
         self.write_encryption(first)

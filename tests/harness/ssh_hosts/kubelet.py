@@ -23,6 +23,8 @@ def pods():
 
 
 def main():
+    # A member that replaces itself would race with `recover`. A flag or engram.env turns autopilot on.
+    os.environ["ETCD_ENGRAM_AUTOPILOT"] = "false"
     Path("/run/kubelet.active").touch()
     for unit in UNITS:
         if Path(f"/etc/{unit}.enabled").exists():

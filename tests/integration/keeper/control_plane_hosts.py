@@ -122,7 +122,8 @@ class Host:
             # Through a descriptor, because the service user may not be able to reach the program.
             with open(self.root / "etcd.log", "ab") as log, open(self.server, "rb") as program:
                 self.process = subprocess.Popen(command, executable=f"/proc/self/fd/{program.fileno()}", pass_fds=[program.fileno()],
-                                                stdout=log, stderr=log, user=SERVICE_USER, cwd=self.root)
+                                                stdout=log, stderr=log, user=SERVICE_USER, cwd=self.root,
+                                                env={**os.environ, "ETCD_ENGRAM_AUTOPILOT": "false"})  # it would race with the runbook
             self.starts += 1
 
     def sync_apiserver(self) -> None:

@@ -98,6 +98,7 @@ def test_a_stale_survivor_is_backed_up_at_the_first_start_and_raises_the_alarm(n
     assert "--at 3" in seeing.fails(UNPROVEN, "export").err
 
 
+@pytest.mark.usefixtures("without_autopilot")
 def test_the_keeper_of_a_wiped_member_does_not_put_the_old_cluster_before_a_restored_one(new_cluster, new_keeper):
     old = new_cluster(proxied=True).grow(3)
     first, *others = old.nodes
@@ -129,6 +130,7 @@ def test_the_keeper_of_a_wiped_member_does_not_put_the_old_cluster_before_a_rest
     assert "/left-behind" not in local.fails(UNPROVEN, "export").out
 
 
+@pytest.mark.usefixtures("without_autopilot")
 def test_a_wiped_founder_is_no_quorum_beside_a_survivor(new_cluster, new_keeper):
     first, survivor, third = new_cluster(proxied=True).grow(3).nodes
     put(survivor, "/old")
@@ -141,6 +143,7 @@ def test_a_wiped_founder_is_no_quorum_beside_a_survivor(new_cluster, new_keeper)
     assert new_keeper([survivor], segment=0).json("backup")["revision"] == 2
 
 
+@pytest.mark.usefixtures("without_autopilot")
 def test_a_wiped_majority_is_no_quorum_beside_a_survivor(new_cluster, new_keeper):
     cluster = new_cluster(proxied=True).start_new(3)
     survivor, *others = cluster.nodes

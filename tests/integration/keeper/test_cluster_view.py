@@ -112,6 +112,7 @@ def test_plan_saves_a_survivor_that_is_not_among_the_endpoints(cluster: Any, new
     assert keeper.json("plan")["revision"] == revision
 
 
+@pytest.mark.usefixtures("without_autopilot")
 def test_the_last_host_of_a_restore_by_hand_sees_the_new_members(cluster: Any, new_keeper: Callable[..., Any], tmp_path: Path) -> None:
     last, *others = cluster.start_new(3).nodes
     keeper = new_keeper([last], segment=0)

@@ -39,6 +39,7 @@ def share_store(first, second):
 
 
 @pytest.mark.parametrize("kind", ["engram", pytest.param("etcd", marks=pytest.mark.slow)])
+@pytest.mark.usefixtures("without_autopilot")
 def test_a_wiped_first_member_is_named_and_passed_over(new_cluster, new_keeper, kind):
     cluster = new_cluster(proxied=True).start_new(1, programs=[server_program(kind)])
     for name in ("m2", "m3"):
@@ -70,6 +71,7 @@ def test_a_wiped_first_member_is_named_and_passed_over(new_cluster, new_keeper, 
     assert first.url in one_shot.run("check").out
 
 
+@pytest.mark.usefixtures("without_autopilot")
 def test_a_wiped_first_member_is_passed_over_while_a_break_is_not_accepted(new_cluster, new_keeper):
     gone = new_cluster().start_new(1)
     fill(gone.nodes[0])
@@ -89,6 +91,7 @@ def test_a_wiped_first_member_is_passed_over_while_a_break_is_not_accepted(new_c
     assert first.url in "".join(keeper.json("status")[0].get("passed_over", []))
 
 
+@pytest.mark.usefixtures("without_autopilot")
 def test_the_real_members_take_their_place_back_from_a_wiped_one(new_cluster, new_keeper):
     cluster = new_cluster(proxied=True).grow(3)
     first, *others = members = list(cluster.nodes)

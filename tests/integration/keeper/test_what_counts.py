@@ -15,6 +15,7 @@ def client_of(node):
     return Client(node.endpoint)
 
 
+@pytest.mark.usefixtures("without_autopilot")
 def test_a_wrong_old_value_is_found_although_the_cluster_compacts_between_snapshots(cluster, new_keeper):
     cluster.start_new(3)
     leader, (right, wrong) = cluster.leader(), cluster.followers()

@@ -37,13 +37,15 @@ absl::StatusOr<std::unique_ptr<Child>> Child::Start(const std::string& program,
                                                     const std::vector<std::string>& arguments,
                                                     const std::string& log_path,
                                                     std::string_view hidden_prefix,
-                                                    const std::string& working_dir) {
+                                                    const std::string& working_dir,
+                                                    const std::vector<std::string>& variables) {
   const int log_fd = ::open(log_path.c_str(), O_WRONLY | O_CREAT | O_APPEND | O_CLOEXEC, 0600);
   if (log_fd < 0) {
     return base::MakeStatus(absl::StatusCode::kInternal, "open {}: {}", log_path,
                             std::strerror(errno));
   }
   base::ProcessOptions options{.command = {FromAnyDirectory(program)},
+                               .variables = variables,
                                .hidden_prefix = std::string(hidden_prefix),
                                .working_dir = working_dir,
                                .output_fd = log_fd,

@@ -20,12 +20,11 @@ class Child {
  public:
   // `program` is a path, or a name to be found on PATH. NotFound when it cannot be started. It dies
   // with this process too, however that ends. It gets no environment variable that begins with
-  // `hidden_prefix`. It runs in `working_dir`, unless that is empty.
-  static absl::StatusOr<std::unique_ptr<Child>> Start(const std::string& program,
-                                                      const std::vector<std::string>& arguments,
-                                                      const std::string& log_path,
-                                                      std::string_view hidden_prefix = {},
-                                                      const std::string& working_dir = {});
+  // `hidden_prefix`, but gets `variables`. It runs in `working_dir`, unless that is empty.
+  static absl::StatusOr<std::unique_ptr<Child>> Start(
+      const std::string& program, const std::vector<std::string>& arguments,
+      const std::string& log_path, std::string_view hidden_prefix = {},
+      const std::string& working_dir = {}, const std::vector<std::string>& variables = {});
   // SIGTERM, and SIGKILL when that takes too long.
   ~Child();
   Child(const Child&) = delete;

@@ -75,8 +75,10 @@ absl::StatusOr<std::unique_ptr<RestoredServer>> RestoredServer::Start(
     flags.insert(flags.end(),
                  {"--host-whitelist", "localhost,127.0.0.1", "--cors", options.port_url});
   }
-  // ETCD_WAL_DIR and its like are the settings of this host's real member.
-  ASSIGN_OR_RETURN(server->child_, Child::Start(program, flags, log_path, "ETCD_", options.dir));
+  // ETCD_WAL_DIR and its like are the settings of this host's real member. Autopilot would compact
+  // or repair the data that is to be judged. The program may be etcd, which refuses our flags.
+  ASSIGN_OR_RETURN(server->child_, Child::Start(program, flags, log_path, "ETCD_", options.dir,
+                                                {"ETCD_ENGRAM_AUTOPILOT=false"}));
   ASSIGN_OR_RETURN(
       server->client_,
       client::Client::Open({.endpoints = {"unix://" + server->SocketPath(kClientSocket)}}));

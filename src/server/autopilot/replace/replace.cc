@@ -20,6 +20,9 @@ namespace {
 
 constexpr base::Duration kFirstPause = std::chrono::milliseconds(50);
 constexpr base::Duration kLongestPause = std::chrono::seconds(1);
+// Without a record, an empty directory and `new` are the operator's word, and a founder must start
+// about as fast as etcd. A running peer calls five times in this time.
+constexpr base::Duration kListenTimeWithoutRecord = std::chrono::milliseconds(500);
 constexpr base::Duration kReminderInterval = std::chrono::seconds(30);
 
 // A peer calls ten times a second. If the host was down, it repeats its SYN after a second.
@@ -143,8 +146,12 @@ class Replacer {
     while (true) {
       // A person may have mounted the missing volume, of the data or of the WAL.
       if (!had_log_ && !InspectAgain()) return StartKind::kRestart;
+      const bool may_found = options_.cluster_record.empty() &&
+                             options_.clock->Monotonic() - begun >= kListenTimeWithoutRecord;
       Observation seen = AskPeerPorts();
-      if (IsFirstStart(self_, seen)) return StartKind::kFirstStart;
+      Observation for_founding = seen;
+      for_founding.listened |= may_found;
+      if (IsFirstStart(self_, for_founding)) return StartKind::kFirstStart;
       RETURN_IF_ERROR(Record(JournalWhileWaiting(self_, seen)));
       AskClientPorts(&seen);
 
@@ -441,6 +448,9 @@ absl::StatusOr<StartKind> PrepareStart(std::optional<Cause> found, Others& other
     return PrepareRestart(journal, options);
   }
   RETURN_IF_ERROR(journal.status());
+  // Nobody can replace it. The start refuses its files, and says which one is missing.
+  if (!found.has_value() && data->cause == Cause::kDamaged && data->ran_alone)
+    return StartKind::kRestart;
 
   Replacer replacer(*options, others, *journal, *data, urls);
   ASSIGN_OR_RETURN(const StartKind kind, replacer.Run(patience));

@@ -149,6 +149,14 @@ TEST_F(StartTest, AFounderListensForOneAndAHalfElectionTimeouts) {
   EXPECT_FALSE(prepared_.join_existing);
 }
 
+TEST_F(StartTest, WithoutARecordAFounderListensForHalfASecond) {
+  options_ = Options();
+  options_.cluster_record.clear();
+  others.up = {};
+  EXPECT_TRUE(Yields(StartKind::kFirstStart));
+  EXPECT_EQ(others.pauses_ms, std::vector<int64_t>(10, 50));
+}
+
 TEST_F(StartTest, ACallerThatDoesNotRespondKeepsAFounderWaitingWithBackOff) {
   others.up = {};
   others.other_calls = {{2, 1, kCluster, {"http://m2:2380"}}};
