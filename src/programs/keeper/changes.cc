@@ -5,6 +5,7 @@
 
 #include "commands.h"
 #include "large_buffers.h"
+#include "ops/forks.h"
 #include "text/escape.h"
 
 namespace keeper {
@@ -63,8 +64,9 @@ int RunChanges(const Invocation& invocation) {
   Session session;
   if (const int opened = OpenForCluster(invocation, &session); opened != kOk) return opened;
   const ops::Context context = session.context();
-  const auto backups = ops::OpenBackups(context);
+  auto backups = ops::OpenBackups(context);
   if (!backups.ok()) return Fail(backups.status());
+  ops::FollowOneHistory(context, session.flags().String("timeline"), &*backups);
 
   const engramctl::FlagSet& flags = session.flags();
   const auto result =

@@ -15,6 +15,7 @@
 #include "large_buffers.h"
 #include "object_flags.h"
 #include "ops/command_target.h"
+#include "ops/forks.h"
 #include "text/escape.h"
 #include "text/format.h"
 #include "text/times.h"
@@ -162,7 +163,7 @@ int RunExport(const Invocation& invocation) {
 }
 
 bool ReadsAsPoint(const std::string& word) {
-  const auto revision = text::ParseRevision(word);
+  const auto revision = text::ParseRevision(word.substr(0, word.find('@')));
   return word == "latest" || !revision.ok() || revision->has_value() ||
          text::ParseTime(word, base::SystemClock().Wall(), text::LocalOffset).ok();
 }
@@ -327,8 +328,9 @@ int RunHistory(const Invocation& invocation) {
     return opened;
   const engramctl::FlagSet& flags = session.flags();
   const ops::Context context = session.context();
-  const auto backups = ops::OpenBackups(context);
+  auto backups = ops::OpenBackups(context);
   if (!backups.ok()) return Fail(backups.status());
+  ops::FollowOneHistory(context, flags.String("timeline"), &*backups);
   const bool shows = flags.Changed("show") && !flags.List("show").empty();
   const auto result = history::History(
       context, *backups,

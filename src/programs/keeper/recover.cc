@@ -24,6 +24,7 @@ constexpr FlagSpec kRecoverFlags[] = {
     {.name = "to",
      .help = "roll back to this revision or time; `latest` restores in case of doubt"},
     kTimelineFlag,
+    kUnprovenFlag,
     {.name = "host",
      .help = "NAME=SSH-DESTINATION: where a member is; a new host declares the old one gone "
              "(repeatable)"},
@@ -144,6 +145,9 @@ int RunRecover(const Invocation& invocation) {
   const bool has_point = Given(flags, "to") || Given(flags, "timeline");
   if (has_point + flags.Bool("check") + flags.Bool("history") > 1) {
     return Fail(kUsage, "recover: give only one of --to, --check and --history");
+  }
+  if (flags.Bool(kUnprovenFlag.name) && !has_point) {
+    return Fail(kUsage, "recover: --unproven needs --to, with a revision, a time or `latest`");
   }
   if (flags.Duration("timeout") < std::chrono::seconds(1)) {
     return Fail(kUsage, "recover: give a --timeout of at least 1s");

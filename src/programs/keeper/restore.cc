@@ -85,7 +85,7 @@ std::string NextStepsText(const Invocation& invocation, const Session& session,
 
   if (report.member_count > 1) {
     std::vector<std::string> same = {"--to",
-                                     std::to_string(plan.materials.revision),
+                                     plan.point,
                                      "--timeline",
                                      plan.materials.base.timeline.Name(),
                                      "--initial-cluster",
@@ -102,8 +102,8 @@ std::string NextStepsText(const Invocation& invocation, const Session& session,
     std::vector<std::string> command = session.context().source_flags;
     command.insert(command.begin(), {"engram-keeper", "plan", session.cluster->name});
     if (invocation.flags->String("to") != "latest" || invocation.flags->Changed("timeline")) {
-      command.insert(command.end(), {"--to", std::to_string(plan.materials.revision), "--timeline",
-                                     plan.materials.base.timeline.Name()});
+      command.insert(command.end(),
+                     {"--to", plan.point, "--timeline", plan.materials.base.timeline.Name()});
     }
     out += fmt::format(
         "           This is a cluster of one; the old one had {} members. To restore all of them:\n"
@@ -123,18 +123,7 @@ std::string ReportText(const Session& session, const restore::Plan& plan,
                   Counted(report.built.replay.rows_added, "change"),
                   SpanText(report.built.replay_time), CountText(report.built.replay.rows_left_out),
                   Counted(report.built.replay.leases_added, "lease"));
-  if (report.built.proof.has_value()) {
-    out += fmt::format("proof      matches at rev {} (HashKV {:08x} of the snapshot, compact {})",
-                       report.built.proof->revision, report.built.proof->hash,
-                       report.built.proof->compact_revision);
-    if (plan.materials.revision > report.built.proof->revision) {
-      out += fmt::format("; {}–{} are not checked", report.built.proof->revision + 1,
-                         plan.materials.revision);
-    }
-    out += "\n";
-  } else {
-    out += "proof      NONE: restored because of --unproven\n";
-  }
+  out += fmt::format("proof      {}\n", report.built.ProofText());
   out += "cluster    ";
   if (session.flags().String("snapshot-file").empty()) {
     out += fmt::format("token {} · member {} · ", report.token, report.name);
@@ -147,7 +136,13 @@ std::string ReportText(const Session& session, const restore::Plan& plan,
     out +=
         fmt::format("damaged    {} in store {}: {}\n", bad.name, bad.store, base::Message(bad.why));
   }
-  if (report.auth_enabled) {
+  if (const std::string& version = report.built.storage_version; !version.empty()) {
+    out += fmt::format("note       storage version {0}: it needs Engram, or etcd {0} or later\n",
+                       version.substr(0, version.rfind('.')));
+  }
+  if (report.built.rights_changed) {
+    out += "note       users or roles changed after the snapshot: repeat those changes\n";
+  } else if (report.auth_enabled) {
     out += "note       users and roles are those of the snapshot: later changes are not restored\n";
   }
   out += fmt::format(

@@ -14,9 +14,10 @@ inline constexpr FlagSpec kWalDirFlag = {.name = "wal-dir",
 inline constexpr FlagSpec kOwnerFlag = {
     .name = "owner",
     .help = "USER[:GROUP] that the server runs as (default, for root: the directory's owner)"};
-inline constexpr FlagSpec kUnprovenFlag = {.name = "unproven",
-                                           .type = FlagType::kBool,
-                                           .help = "restore even if no hash verifies the result"};
+inline constexpr FlagSpec kUnprovenFlag = {
+    .name = "unproven",
+    .type = FlagType::kBool,
+    .help = "restore even if no digest proves the result, or users or roles had changed"};
 
 // ", owned by etcd".
 std::string OwnerText(const std::optional<restore::Owner>& owner);

@@ -9,6 +9,7 @@
 #include <optional>
 
 #include "base/status.h"
+#include "catalog/recordings.h"
 #include "commands.h"
 #include "config/keys.h"
 #include "ops/host.h"
@@ -83,13 +84,14 @@ std::function<std::string(const catalog::GoodPoint&)> CommandForPoint(
     const auto dashes = std::find(arguments.begin(), arguments.end(), "--");
     std::string command = "engram-keeper";
     for (auto word = arguments.begin(); word != dashes; ++word) {
-      if (*word == flag && word + 1 != dashes) {
+      if ((*word == flag || *word == "--timeline") && word + 1 != dashes) {
         ++word;
-      } else if (!word->starts_with(flag + "=")) {
+      } else if (!word->starts_with(flag + "=") && !word->starts_with("--timeline=")) {
         command += " " + text::ShellQuote(*word);
       }
     }
-    command += fmt::format(" --timeline {} {} {}", point.timeline.Name(), flag, point.revision);
+    command += fmt::format(" --timeline {} {} {}", point.timeline.Name(), flag,
+                           catalog::RevisionText(point.revision, point.state));
     for (auto word = dashes; word != arguments.end(); ++word)
       command += " " + text::ShellQuote(*word);
     return command;
@@ -245,9 +247,13 @@ ops::Context Session::context() const {
 }
 
 ops::PointRequest PointOfFlags(const engramctl::FlagSet& flags, std::string_view name) {
+  ops::Unproven unproven = ops::Unproven::kRefuse;
+  if (flags.Find("unproven") != nullptr)
+    unproven = flags.Bool("unproven") ? ops::Unproven::kUse : ops::Unproven::kOffer;
   return {.at = flags.String(name),
           .timeline = flags.String(kTimelineFlag.name),
-          .flag = fmt::format("--{}", name)};
+          .flag = fmt::format("--{}", name),
+          .unproven = unproven};
 }
 
 int RunGroup(const Invocation& invocation) {

@@ -109,23 +109,6 @@ absl::Status Replay::Commit() {
   return absl::OkStatus();
 }
 
-absl::Status Replay::ForEachRowOf(int64_t revision,
-                                  absl::FunctionRef<void(const Row&)> visit) const {
-  bolt::Cursor cursor = keys_->cursor();
-  ASSIGN_OR_RETURN(bool more, cursor.Seek(mvcc::RevisionKeyBytes({revision, 0}).view()));
-  while (more) {
-    const std::optional<mvcc::RevisionKey> key = mvcc::ParseRevisionKey(cursor.key());
-    if (!key.has_value()) {
-      return base::MakeStatus(absl::StatusCode::kDataLoss, "{}: a row's key is not a revision",
-                              path_);
-    }
-    if (key->revision.main != revision) break;
-    visit({.revision = key->revision, .tombstone = key->tombstone, .value = cursor.value()});
-    ASSIGN_OR_RETURN(more, cursor.Next());
-  }
-  return absl::OkStatus();
-}
-
 absl::Status Replay::LeaveOutAfter(int64_t revision, int64_t lease_ttl_seconds) {
   // Revision 1 is the empty store.
   const int64_t oldest = std::max(int64_t{1}, bounds_.compact_revision);

@@ -69,9 +69,6 @@ class Replay {
   // Finish() begins; another thread may call it beside everything else.
   absl::StatusOr<HashKv> HashAsOpened(int64_t revision);
 
-  // The rows that it has of a revision, added ones too, in order. Their `lease` is not set.
-  absl::Status ForEachRowOf(int64_t revision, absl::FunctionRef<void(const Row&)> visit) const;
-
   // Leaves out every row above `revision`. OutOfRange when the file does not hold that revision.
   // Before the first Append. A lease that held keys then and ended later is granted again, with
   // `lease_ttl_seconds`: without it those keys would never expire.

@@ -1,61 +1,13 @@
-"""Keepers that cannot see each other's backups: one history under two names, and two histories under one."""
+"""Keepers that cannot see each other's backups: one history under two names."""
 import json
-import shutil
 
-import pytest
-from engram_testing import wait_for
 from rig import UNPROVEN, UNREACHABLE
-from storage import block, unblock
 from test_membership import put, refound, share_store
 
 
 def exported_keys(keeper, *flags):
     run = keeper.ok("export", *flags)
     return {json.loads(line)["key"] for line in run.out.splitlines()}, run.err
-
-
-@pytest.mark.parametrize("kind", ["engram", pytest.param("etcd", marks=pytest.mark.slow)])
-def test_a_restore_does_not_mix_two_histories_of_one_timeline(new_rig, kind):
-    r = new_rig(kind)
-    first, second = r.keeper, r.another_keeper("second")
-    share_store(first, second)
-    common = r.client.put("/common", "v")
-    r.member.kill()
-    shutil.copytree(r.member.data_dir, r.folder / "image")
-    r.member.start()
-    first.start()
-    first.archived(common)
-    timeline = first.living()["timeline"]
-
-    block(first.store())
-    lost = [f"/lost/{i}" for i in range(6)]
-    newest = max(r.member.client().put(key, "v") for key in lost)
-    wait_for("the segments to be in the spool", lambda: first.metric("archived_revision") == newest)
-    first.kill()
-    unblock(first.store())
-
-    # The machine is reverted, and only the second keeper sees what follows.
-    r.member.wipe()
-    shutil.copytree(r.folder / "image", r.member.data_dir, dirs_exist_ok=True)
-    r.member.start()
-    for _ in range(20):
-        r.member.client().grant(600)  # raises the raft index, as any traffic does
-    second.start()
-    kept = [f"/kept/{i}" for i in range(8)]
-    for key in kept:
-        second.archived(r.member.client().put(key, "v"))
-    second.stop()
-    assert second.living()["timeline"] == timeline
-    first.start()
-    first.stored()
-    first.stop()
-
-    warnings = ""
-    for count in range(1, len(kept) + 1):
-        keys, err = exported_keys(second, "--timeline", timeline, "--at", str(common + count))
-        assert len(keys) == count + 1 and keys - {"/common"} in (set(lost[:count]), set(kept[:count])), (count, keys)
-        warnings += err
-    assert "two histories" in warnings
 
 
 def keepers_of_a_stale_member_and_the_leader(cluster, new_keeper):

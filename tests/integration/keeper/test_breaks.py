@@ -125,7 +125,8 @@ def test_a_wiped_member_is_suspect_until_accepted(new_rig):
     assert_alarm(r, r.keeper, good)
 
     # Explicit points work, on either timeline.
-    assert "suspect" in r.keeper.ok("get", "/one", "--at", "2").err
+    assert "2 histories have revision 2" in r.keeper.fails(UNPROVEN, "get", "/one", "--at", "2").err
+    assert "suspect" in r.keeper.ok("get", "/one", "--at", "2", "--timeline", r.keeper.living()["timeline"]).err
     assert len(r.keeper.ok("export", "--at", str(good[0])).out.splitlines()) == 200
 
     assert len(r.keeper.json("accept")) == 1

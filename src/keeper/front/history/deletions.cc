@@ -71,6 +71,7 @@ class DeletionFinder {
       ASSIGN_OR_RETURN(const catalog::RestorePoint point, TypedPoint(request_.at, "--at"));
       timeline_ = point.timeline;
       at = point.revision;
+      typed_ = point;
     }
     if (!request_.until.empty()) {
       ASSIGN_OR_RETURN(until_, ParseRangeEnd(context_, request_.until, "--until"));
@@ -135,7 +136,9 @@ class DeletionFinder {
 
   absl::Status LoadState(int64_t revision) {
     ASSIGN_OR_RETURN(const catalog::RestorePoint point,
-                     FindPoint(context_, backups_, revision, timeline_));
+                     typed_.has_value() && typed_->revision == revision
+                         ? *typed_
+                         : FindPoint(context_, backups_, revision, timeline_));
     ASSIGN_OR_RETURN(found_.versions, LoadVersions(context_, backups_, point, reader_, filter_));
     found_.loaded_revision = found_.selection.revision = revision;
     result_->first_revision = result_->last_revision = revision;
@@ -599,6 +602,7 @@ class DeletionFinder {
   ObjectReader& reader_;
   const undelete::Reader read_;
   UndeleteResult* const result_;
+  std::optional<catalog::RestorePoint> typed_;  // with its history
   catalog::Target until_;
   std::map<kube::ObjectKey, std::vector<int64_t>> removals_;  // of objects with data, in a range
   Deletions found_;

@@ -94,9 +94,11 @@ absl::StatusOr<OpenedPoint> OpenPoint(const Context& context, const Backups& bac
   ASSIGN_OR_RETURN(opened.folder,
                    maintenance::ScratchFolder::Make(context.env, context.config.state_dir));
   RecordingFetcher fetcher(context, backups);
-  ASSIGN_OR_RETURN(
-      opened.db, restore::Moment::Open(context.env.files, context.env.clock, context.env.random,
-                                       fetcher, backups.inventory(), point, opened.folder->path()));
+  auto db = restore::Moment::Open(context.env.files, context.env.clock, context.env.random, fetcher,
+                                  backups.inventory(), point, opened.folder->path());
+  if (!db.ok()) return ops::RestoreFailure(db.status());
+  opened.db = *std::move(db);
+  if (!opened.db.caveat().empty()) context.messages.Note("proof: " + opened.db.caveat());
   return opened;
 }
 

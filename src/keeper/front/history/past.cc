@@ -98,7 +98,7 @@ std::vector<Difference> DifferingKeys(const KeyEntries& before, const KeyEntries
     const auto later = after.find(key);
     if (later == after.end()) {
       differences.push_back({"deleted", key, entry.mod_revision});
-    } else if (later->second.mod_revision != entry.mod_revision) {
+    } else if (later->second != entry) {
       differences.push_back({"changed", key, later->second.mod_revision});
     }
   }

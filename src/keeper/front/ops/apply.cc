@@ -132,8 +132,9 @@ absl::StatusOr<ApplyResult> Apply(const Context& context, const ApplyRequest& re
     return stopped.ok() ? PrepareDirectories(context, owner, &options) : stopped;
   })));
   ASSIGN_OR_RETURN(const Backups backups, OpenBackups(context));
-  ASSIGN_OR_RETURN(const catalog::RestorePoint point,
-                   FindPoint(context, backups, agreed.revision, agreed.timeline));
+  ASSIGN_OR_RETURN(
+      const catalog::RestorePoint point,
+      FindPoint(context, backups, agreed.revision, agreed.timeline, {.state = agreed.state}));
   if (const int64_t newest = agent::MarkOf(backups.inventory(), agreed.timeline).revision;
       newest > agreed.revision) {
     context.messages.Warn(

@@ -149,7 +149,11 @@ absl::StatusOr<int64_t> RandomRevision(const Context& context, const catalog::In
 
 absl::StatusOr<catalog::RestorePoint> FindDrillPoint(const Context& context, const Backups& backups,
                                                      const PointRequest& request) {
-  if (request.at != "random") return FindPoint(context, backups, request);
+  if (request.at != "random") {
+    PointRequest proven = request;
+    proven.unproven = Unproven::kSkip;
+    return FindPoint(context, backups, proven);
+  }
   ASSIGN_OR_RETURN(const auto timeline, ParseTimeline(request.timeline));
   ASSIGN_OR_RETURN(const int64_t revision, RandomRevision(context, backups.inventory(), timeline));
   return FindPoint(context, backups, revision, timeline);

@@ -171,7 +171,13 @@ absl::StatusOr<std::vector<cluster::Member>> MembersOfPlan(
   ASSIGN_OR_RETURN(const auto folder,
                    maintenance::ScratchFolder::Make(env, context.config.state_dir));
   const std::string db = base::JoinPath(folder->path(), "db");
-  RETURN_IF_ERROR(restore::BuildDb(env.files, env.clock, fetcher, plan.materials, db, {}).status());
+  ASSIGN_OR_RETURN(const restore::BuiltDb built,
+                   restore::BuildUnproven(env.files, env.clock, fetcher, plan.materials, db, {}));
+  if (built.unproven) {
+    context.messages.Warn("no digest proves this restore point, so each `apply` needs --unproven");
+  } else if (const absl::Status fit = restore::CheckFitToServe(built); !fit.ok()) {
+    context.messages.Warn(fmt::format("for each `apply`: {}", base::Message(fit)));
+  }
   if (!listed.empty()) return listed;
   ASSIGN_OR_RETURN(restore::DbFacts facts, restore::ReadDbFacts(env.files, env.clock, db));
   auto voters = restore::VotersOf(facts.members);
@@ -239,7 +245,8 @@ absl::StatusOr<restore::RecoveryPlan> MakeRecoveryPlan(
                     .revision = point.revision,
                     .bump_to = std::max(safe, above_own),
                     .token = restore::NewToken(context.env.clock, context.env.random),
-                    .initial_cluster = restore::InitialCluster(members)},
+                    .initial_cluster = restore::InitialCluster(members),
+                    .state = point.expected.contested ? point.expected.state : 0},
       .seen = point.seen.to,
       .snapshot_time = point.base->last_seen.to,
       .loss = restore::CountLoss(inventory, point, live),
@@ -339,7 +346,7 @@ absl::StatusOr<PlanResult> Plan(const Context& context, const PlanRequest& reque
       .recover_command =
           ReadingCommand(context, "recover") +
           (latest ? ""
-                  : fmt::format(" --to {} --timeline {}", point.revision, point.timeline.Name())),
+                  : fmt::format(" --to {} --timeline {}", point.Text(), point.timeline.Name())),
       .file = request.out_file};
 
   if (!request.out_file.empty()) {

@@ -10,14 +10,17 @@
 
 #include "agent/evidence.h"
 #include "agent/history.h"
+#include "base/bytes.h"
 #include "base/status.h"
 #include "base/time_text.h"
 #include "catalog/coverage.h"
 #include "catalog/damage.h"
+#include "catalog/recordings.h"
 #include "catalog/timetable.h"
 #include "catalog/windows.h"
 #include "config/units.h"
 #include "ops/command_target.h"
+#include "ops/forks.h"
 #include "ops/readable_point.h"
 #include "ops/revision_times.h"
 #include "ops/survey.h"
@@ -28,9 +31,22 @@
 namespace ops {
 namespace {
 
+// Of REVISION@DIGEST; 0 if it is not of that form.
+uint64_t TypedState(const std::string& typed) {
+  const size_t at = typed.find('@');
+  uint64_t state = 0;
+  return at != std::string::npos && base::ParseHex16(typed.substr(at + 1), &state) ? state : 0;
+}
+
 absl::StatusOr<catalog::Target> ParseTargetText(const Context& context, const std::string& typed) {
   if (typed == "latest") return catalog::Target(catalog::Latest{});
-  ASSIGN_OR_RETURN(const std::optional<int64_t> revision, text::ParseRevision(typed));
+  ASSIGN_OR_RETURN(const std::optional<int64_t> revision,
+                   text::ParseRevision(typed.substr(0, typed.find('@'))));
+  if (typed.find('@') != std::string::npos && (!revision.has_value() || TypedState(typed) == 0)) {
+    return base::MakeStatus(absl::StatusCode::kInvalidArgument,
+                            "\"{}\" is not REVISION@DIGEST, with 16 hex digits",
+                            text::Escape(typed));
+  }
   if (revision.has_value()) return catalog::Target(*revision);
   ASSIGN_OR_RETURN(const catalog::Time time, text::ParseLocalTime(typed, context.env.clock.Wall()));
   // A wrong zone or day must show before anything is restored.
@@ -69,9 +85,7 @@ absl::Status RefuseLatest(const Context& context, const catalog::Alarm& alarm) {
                                     text::Escape(alarm.why), ConfiguredCommand(context, "accept"));
   if (const auto& good = alarm.last_good; good.has_value()) {
     message += fmt::format("The last good point is revision {} ({}):\n  {}", good->revision,
-                           text::TimeText(good->time),
-                           context.command_for_point ? context.command_for_point(*good)
-                                                     : RestoreCommandFor(context, *good));
+                           text::TimeText(good->time), CommandFor(context, *good));
   } else {
     message += "No earlier point is known to be good; `windows` shows what can be restored";
   }
@@ -135,13 +149,14 @@ absl::StatusOr<catalog::Found> FindAtTime(const Context& context,
                           base::Message(found.status()));
 }
 
-// A revision that the current timeline lacks is taken from the only earlier one that has it, unless
-// the current one may still reach it.
+// A revision that the current timeline lacks is taken from the newest earlier one that has it,
+// unless the current one may still reach it. Forks compares that with the others.
 absl::StatusOr<catalog::Found> FindInAnyTimeline(const Context& context,
                                                  const catalog::Inventory& inventory,
                                                  int64_t revision) {
   auto found = catalog::Find(inventory, revision);
-  if (found.ok()) return found;
+  const bool alarm = catalog::FindAlarm(inventory).has_value();
+  if (found.ok() && (!alarm || std::holds_alternative<catalog::RestorePoint>(*found))) return found;
   const std::vector<catalog::TimelineWindows> all = catalog::FindWindows(inventory);
   std::vector<catalog::Timeline> holders;
   std::vector<std::string> choices;
@@ -156,26 +171,13 @@ absl::StatusOr<catalog::Found> FindInAnyTimeline(const Context& context,
 
   const bool before_current =
       all.back().windows.empty() || revision < all.back().windows.front().first_revision;
-  if (holders.size() == 1 && (before_current || catalog::FindAlarm(inventory).has_value())) {
+  if (before_current || alarm) {
     context.messages.Warn(fmt::format("revision {} is taken from the earlier timeline {}", revision,
-                                      holders.front().Name()));
-    return catalog::Find(inventory, revision, holders.front());
+                                      holders.back().Name()));
+    return catalog::Find(inventory, revision, holders.back());
   }
   return base::MakeStatus(found.status().code(), "{}; an earlier timeline has it: add {}",
                           base::Message(found.status()), fmt::join(choices, " or "));
-}
-
-absl::StatusOr<catalog::Found> FindInCatalog(const Context& context,
-                                             const catalog::Inventory& inventory,
-                                             const catalog::Target& target,
-                                             const std::optional<catalog::Timeline>& timeline) {
-  if (const auto* time = std::get_if<catalog::Time>(&target)) {
-    return FindAtTime(context, inventory, *time, timeline);
-  }
-  if (const auto* revision = std::get_if<int64_t>(&target); revision != nullptr && !timeline) {
-    return FindInAnyTimeline(context, inventory, *revision);
-  }
-  return catalog::Find(inventory, target, timeline);
 }
 
 // The point of `found`, or why the target cannot be restored.
@@ -209,13 +211,102 @@ absl::StatusOr<catalog::RestorePoint> SettleTime(const Context& context, const B
     const auto checked = CheckByOtherClocks(context, backups, point, time, &differ_by);
     ASSIGN_OR_RETURN(point, PointOrFailure(checked, backups.inventory(), time, timeline));
   }
-  if (differ_by > catalog::Time(0)) {
+  point.clocks_differ_by = differ_by;
+  return point;
+}
+
+// `planned` if it is of that revision, or else a new plan.
+absl::StatusOr<catalog::RestorePoint> PlanOf(const catalog::Inventory& inventory,
+                                             const ExactPoint& exact,
+                                             absl::StatusOr<catalog::RestorePoint> planned,
+                                             std::optional<catalog::Time> as_of) {
+  if (!planned.ok() || planned->timeline != exact.timeline || planned->revision != exact.revision) {
+    planned = PointOrFailure(catalog::Find(inventory, exact.revision, exact.timeline, as_of),
+                             inventory, exact.revision, exact.timeline);
+    RETURN_IF_ERROR(planned.status());
+  }
+  planned->expected = exact.expected;
+  planned->possibly = exact.possibly;
+  return planned;
+}
+
+absl::StatusOr<catalog::RestorePoint> PointOfTime(
+    const Context& context, const Backups& backups, catalog::Time time,
+    const std::optional<catalog::Timeline>& timeline) {
+  const catalog::Inventory& inventory = backups.inventory();
+  auto planned =
+      PointOrFailure(FindAtTime(context, inventory, time, timeline), inventory, time, timeline);
+  if (planned.ok()) planned = SettleTime(context, backups, *planned, time, timeline);
+  Forks forks(context, backups);
+  ASSIGN_OR_RETURN(const ExactPoint exact, forks.OfTime(time, timeline, planned));
+  ASSIGN_OR_RETURN(catalog::RestorePoint point, PlanOf(inventory, exact, planned, time));
+  if (exact.by != nullptr) {
+    // One run's clock has resolved it. What looked like other clocks was another history.
+    point.shown_twice = false;
+    point.seen = exact.seen;
+  } else if (point.clocks_differ_by > catalog::Time(0)) {
     context.messages.Warn(
         fmt::format("the keepers' clocks differed by {} or more at that time, so the earliest "
                     "revision that fits is used: `changes` shows the revisions, and --to takes one",
-                    text::SpanText(differ_by)));
+                    text::SpanText(point.clocks_differ_by)));
   }
   return point;
+}
+
+absl::Status RefuseUnproven(const Context& context, const catalog::RestorePoint& newest,
+                            const catalog::RestorePoint& proven, Unproven unproven) {
+  const catalog::GoodPoint all{newest.timeline, newest.revision, newest.seen.to};
+  return Failure(
+      kUnproven,
+      fmt::format(
+          "refusing `latest`: no digest proves revisions {}–{}, which were archived before the "
+          "keeper had read the member's keys. A running keeper proves them soon; else choose:\n"
+          "  the newest proven revision ({}):\n    {}\n"
+          "  with the unproven ones ({}):\n    {} --unproven",
+          proven.revision + 1, newest.revision, text::TimeText(proven.seen.to),
+          CommandFor(context, {proven.timeline, proven.revision, proven.seen.to}),
+          text::TimeText(newest.seen.to),
+          unproven == Unproven::kOffer ? CommandFor(context, all)
+                                       : RestoreCommandFor(context, all)));
+}
+
+absl::StatusOr<catalog::RestorePoint> SettleLatest(const Context& context, const Backups& backups,
+                                                   catalog::RestorePoint point, Unproven unproven) {
+  const catalog::Inventory& inventory = backups.inventory();
+  const catalog::Timeline timeline = point.timeline;
+  const auto plan = [&](int64_t revision) {
+    return PointOrFailure(catalog::Find(inventory, revision, timeline), inventory, revision,
+                          timeline);
+  };
+  if (const int64_t newest = NewestDelivered(context, backups, point); newest < point.revision) {
+    ASSIGN_OR_RETURN(point, plan(newest));
+  }
+  const int64_t newest_proven =
+      catalog::NewestProven(catalog::PartsOf(inventory, timeline), point.revision);
+  if (newest_proven == point.revision || unproven == Unproven::kUse) return point;
+  ASSIGN_OR_RETURN(const catalog::RestorePoint proven, plan(newest_proven));
+  if (unproven == Unproven::kSkip) return proven;
+  return RefuseUnproven(context, point, proven, unproven);
+}
+
+absl::StatusOr<catalog::RestorePoint> PointOfRevision(
+    const Context& context, const Backups& backups, const catalog::Target& target,
+    const std::optional<catalog::Timeline>& timeline, const Choice& choice) {
+  const catalog::Inventory& inventory = backups.inventory();
+  const auto* revision = std::get_if<int64_t>(&target);
+  const auto found = revision != nullptr && !timeline.has_value()
+                         ? FindInAnyTimeline(context, inventory, *revision)
+                         : catalog::Find(inventory, target, timeline);
+  ASSIGN_OR_RETURN(catalog::RestorePoint point, PointOrFailure(found, inventory, target, timeline));
+  Forks forks(context, backups);
+  if (revision == nullptr) {
+    ASSIGN_OR_RETURN(point, SettleLatest(context, backups, point, choice.unproven));
+    RETURN_IF_ERROR(forks.CheckLatest(point));
+  }
+  ASSIGN_OR_RETURN(
+      const ExactPoint exact,
+      forks.OfRevision(point, timeline.has_value() || revision == nullptr, choice.state));
+  return PlanOf(inventory, exact, point, std::nullopt);
 }
 
 void WarnOfDoubts(Messages& messages, const catalog::Inventory& inventory,
@@ -251,6 +342,10 @@ absl::StatusOr<catalog::Target> ParseTarget(const Context& context, const PointR
                                      base::Message(target.status())));
 }
 
+Choice ChoiceOf(const PointRequest& request) {
+  return {.state = TypedState(request.at), .unproven = request.unproven};
+}
+
 absl::StatusOr<catalog::Target> ParseRangeEnd(const Context& context, const std::string& typed,
                                               const char* flag) {
   const bool number = typed.find_first_not_of("0123456789") == std::string::npos;
@@ -281,24 +376,17 @@ absl::StatusOr<std::optional<catalog::Timeline>> ParseTimeline(const std::string
 
 absl::StatusOr<catalog::RestorePoint> FindPoint(const Context& context, const Backups& backups,
                                                 const catalog::Target& target,
-                                                const std::optional<catalog::Timeline>& timeline) {
+                                                const std::optional<catalog::Timeline>& timeline,
+                                                const Choice& choice) {
   const catalog::Inventory& inventory = backups.inventory();
   if (std::holds_alternative<catalog::Latest>(target) && !timeline.has_value()) {
     if (const auto alarm = catalog::FindAlarm(inventory)) return RefuseLatest(context, *alarm);
     RETURN_IF_ERROR(RefuseLatestOfCopy(context, inventory));
   }
+  const auto* time = std::get_if<catalog::Time>(&target);
   ASSIGN_OR_RETURN(catalog::RestorePoint point,
-                   PointOrFailure(FindInCatalog(context, inventory, target, timeline), inventory,
-                                  target, timeline));
-
-  if (const auto* time = std::get_if<catalog::Time>(&target)) {
-    ASSIGN_OR_RETURN(point, SettleTime(context, backups, point, *time, timeline));
-  } else if (std::holds_alternative<catalog::Latest>(target)) {
-    if (const int64_t newest = NewestDelivered(context, backups, point); newest < point.revision) {
-      const auto found = catalog::Find(inventory, newest, point.timeline);
-      ASSIGN_OR_RETURN(point, PointOrFailure(found, inventory, newest, point.timeline));
-    }
-  }
+                   time != nullptr ? PointOfTime(context, backups, *time, timeline)
+                                   : PointOfRevision(context, backups, target, timeline, choice));
   point = ReadablePoint(context, backups, point);
   WarnOfDoubts(context.messages, inventory, point);
   return point;
@@ -309,7 +397,8 @@ absl::StatusOr<catalog::RestorePoint> FindPoint(const Context& context, const Ba
   ASSIGN_OR_RETURN(const catalog::Target target, ParseTarget(context, request));
   ASSIGN_OR_RETURN(const std::optional<catalog::Timeline> timeline,
                    ParseTimeline(request.timeline));
-  ASSIGN_OR_RETURN(catalog::RestorePoint point, FindPoint(context, backups, target, timeline));
+  ASSIGN_OR_RETURN(catalog::RestorePoint point,
+                   FindPoint(context, backups, target, timeline, ChoiceOf(request)));
   NoteErrorBar(context, point);
   return point;
 }
@@ -338,7 +427,13 @@ std::string RestoreCommandFor(const Context& context, const catalog::GoodPoint& 
   for (const std::string& word : context.source_flags) command += " " + text::ShellQuote(word);
   const std::string directory = fmt::format("{}-{}", context.cluster.name, point.revision);
   return fmt::format("{} --timeline {} --to {} --data-dir {}", command, point.timeline.Name(),
-                     point.revision, text::ShellQuote(directory));
+                     catalog::RevisionText(point.revision, point.state),
+                     text::ShellQuote(directory));
+}
+
+std::string CommandFor(const Context& context, const catalog::GoodPoint& point) {
+  return context.command_for_point ? context.command_for_point(point)
+                                   : RestoreCommandFor(context, point);
 }
 
 }  // namespace ops

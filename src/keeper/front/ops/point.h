@@ -14,12 +14,28 @@
 
 namespace ops {
 
+// What `latest` means if no digest proves the newest revisions.
+enum class Unproven {
+  kRefuse,
+  kOffer,  // as kRefuse, in a command that has --unproven
+  kUse,
+  kSkip,  // the newest proven revision
+};
+
 // A restore point as it is typed.
 struct PointRequest {
-  std::string at = "latest";  // or a revision, or a time as text::ParseTime reads it
+  std::string at = "latest";  // or REVISION[@DIGEST], or a time as text::ParseTime reads it
   std::string timeline;       // its name; empty: the current one, or the one current at that time
   std::string flag;           // where `at` was typed, such as "--to", for error messages
+  Unproven unproven = Unproven::kRefuse;
 };
+
+// What a person has decided beside the target.
+struct Choice {
+  uint64_t state = 0;  // the digest of a revision that two histories have
+  Unproven unproven = Unproven::kRefuse;
+};
+Choice ChoiceOf(const PointRequest& request);
 
 // Both fail with kUsage. A time without a zone adds a note that says how it was read.
 absl::StatusOr<catalog::Target> ParseTarget(const Context& context, const PointRequest& request);
@@ -36,11 +52,12 @@ std::string EndOfChangesText(int64_t revision, catalog::Time time);
 
 // How the target is restored; the point refers to the inventory of `backups`. For a time, the
 // segment that spans it is read if an identity is there. Warns if the point is suspect. Fails with
-// kGap, with kDamaged if only damage is in the way, and with kUnproven for `latest` during an
-// alarm.
+// kGap, with kDamaged if only damage is in the way, and with kUnproven where a person has to
+// choose: between two histories, and for `latest` during an alarm or without a proof.
 absl::StatusOr<catalog::RestorePoint> FindPoint(const Context& context, const Backups& backups,
                                                 const catalog::Target& target,
-                                                const std::optional<catalog::Timeline>& timeline);
+                                                const std::optional<catalog::Timeline>& timeline,
+                                                const Choice& choice = {});
 // The same, with NoteErrorBar.
 absl::StatusOr<catalog::RestorePoint> FindPoint(const Context& context, const Backups& backups,
                                                 const PointRequest& request);
@@ -55,5 +72,7 @@ restore::Plan PlanFor(const Context& context, const Backups& backups,
 
 // A shell command that restores the point into a new directory.
 std::string RestoreCommandFor(const Context& context, const catalog::GoodPoint& point);
+// The running command with that point, or else the above.
+std::string CommandFor(const Context& context, const catalog::GoodPoint& point);
 
 }  // namespace ops

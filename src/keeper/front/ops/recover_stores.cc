@@ -257,7 +257,9 @@ absl::Status RecoveryPoint::Choose(PointRequest request, recover::Plan* plan) {
                    "the stores have logs of a signer that is not trusted, which may be newer: add "
                    "its --trusted-signer, or --to latest to do without them");
   }
-  if (!journal.point.empty()) request = {.at = journal.point, .timeline = journal.timeline};
+  if (!journal.point.empty())
+    request = {.at = journal.point, .timeline = journal.timeline, .unproven = request.unproven};
+  if (request.unproven == Unproven::kRefuse) request.unproven = Unproven::kOffer;
   ASSIGN_OR_RETURN(const catalog::Target target, ParseTarget(context_, request));
   const auto* const time = std::get_if<catalog::Time>(&target);
   if (time != nullptr) request.at = base::Rfc3339(*time);
@@ -382,15 +384,19 @@ recover::StoreReader RecoveryPoint::Reader() {
   };
   const auto build = [this](const std::string& path) -> absl::Status {
     RecordingFetcher fetcher(context_, backups_);
-    const auto built = restore::BuildDb(context_.env.files, context_.env.clock, fetcher,
-                                        PlanFor(context_, backups_, *point_).materials, path, {});
+    const repository::Environment& env = context_.env;
+    const restore::Materials materials = PlanFor(context_, backups_, *point_).materials;
+    const bool unproven = request_.unproven == Unproven::kUse;
+    const absl::StatusOr<restore::BuiltDb> built =
+        unproven ? restore::BuildUnproven(env.files, env.clock, fetcher, materials, path, {})
+                 : absl::StatusOr<restore::BuiltDb>(
+                       restore::BuildDb(env.files, env.clock, fetcher, materials, path, {}));
     if (!built.ok()) {
       return WithWhatRemains(built.status(), backups_.inventory(), fetcher.bad_copies());
     }
     for (const std::string& note : built->notes) context_.messages.Note(note);
-    if (built->proof.has_value()) return absl::OkStatus();
-    return absl::DataLossError("no proof: the log records no HashKV of " + built->base +
-                               "; `plan` and `apply --unproven` restore it anyway");
+    context_.messages.Note("proof: " + built->ProofText());
+    return unproven ? absl::OkStatus() : restore::CheckFitToServe(*built);
   };
   return {.reload = reload, .build = build};
 }

@@ -38,7 +38,7 @@ absl::StatusOr<RestoreResult> Restore(const Context& context, const RestoreReque
                    StoresToRead(backups, request.from_store));
   ASSIGN_OR_RETURN(const auto timeline, ParseTimeline(request.point.timeline));
   ASSIGN_OR_RETURN(const catalog::RestorePoint point,
-                   FindPoint(context, backups, target, timeline));
+                   FindPoint(context, backups, target, timeline, ChoiceOf(request.point)));
 
   const restore::Live live =
       LiveMembers(context, agent::ExpectedMarks(backups.inventory(), std::nullopt));
@@ -92,6 +92,12 @@ nlohmann::json ToJson(const RestoreResult& result) {
                     {"compact_revision", report.built.proof->compact_revision},
                     {"hash", report.built.proof->hash}};
   }
+  out["proven"] = report.built.IsExact();
+  if (const auto& proof = report.built.state_proof) {
+    out["digest"] = {{"revision", proof->revision},
+                     {"value", fmt::format("{:016x}", proof->state)}};
+  }
+  if (!report.built.storage_version.empty()) out["storage_version"] = report.built.storage_version;
   return out;
 }
 

@@ -69,6 +69,7 @@ absl::StatusOr<std::unique_ptr<Sandbox>> Sandbox::Restore(const Context& context
                               .for_inspection = true},
                              {});
   if (!report.ok()) return RestoreFailure(report.status());
+  if (!report->built.IsExact()) context.messages.Note("proof: " + report->built.ProofText());
   if (report->auth_enabled) context.messages.Warn("authentication is off in the sandbox");
   state->restored = *std::move(report);
   return std::unique_ptr<Sandbox>(new Sandbox(std::move(state)));

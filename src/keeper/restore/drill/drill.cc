@@ -129,17 +129,9 @@ class Drill {
                                    .for_inspection = true},
                                   {}));
     report_.snapshot = restored_.built.base;
-    std::string text =
-        fmt::format("{}, all checksums match; rev {}",
-                    text::Counted(1 + restored_.built.segments, "object"), point_.revision);
-    if (restored_.built.proof.has_value()) {
-      text += fmt::format("; records and HashKV match at revision {}, compacted at {}",
-                          restored_.built.proof->revision, restored_.built.proof->compact_revision);
-      if (point_.revision > restored_.built.proof->revision) {
-        text += fmt::format("; revisions up to {} are replayed unchecked", point_.revision);
-      }
-    }
-    return text;
+    return fmt::format("{}, all checksums match; {}",
+                       text::Counted(1 + restored_.built.segments, "object"),
+                       restored_.built.ProofText());
   }
 
   absl::StatusOr<std::string> Start() {

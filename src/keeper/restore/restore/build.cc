@@ -5,7 +5,6 @@
 #include <algorithm>
 #include <deque>
 #include <future>
-#include <map>
 #include <set>
 #include <unordered_map>
 #include <unordered_set>
@@ -16,9 +15,11 @@
 #include "base/status.h"
 #include "catalog/breaks.h"
 #include "catalog/plan.h"
+#include "catalog/recordings.h"
 #include "events/segment.h"
 #include "ledger/copies.h"
 #include "mvcc/key_value.h"
+#include "restore/states.h"
 #include "text/format.h"
 
 namespace restore {
@@ -28,32 +29,33 @@ namespace {
 constexpr size_t kAhead = 8;
 // So many sets of materials are tried for one revision.
 constexpr int kAttemptsMax = 32;
+// So many of them may be built in full and have another digest.
+constexpr size_t kMismatchesMax = 6;
 
-// Two keepers' backups that differ in a revision.
-struct Contradiction {
-  const catalog::Object& source;  // a snapshot or a segment, which brought the revision
-  const catalog::Object& segment;
-};
+enum class Check { kDigest, kNone };
 
 class Builder {
  public:
   Builder(base::Files& files, base::Clock& clock, repository::Fetcher& fetcher,
-          const Materials& materials, std::string path, const BuildObserver& observer)
+          const Materials& materials, std::string path, const BuildObserver& observer, Check check)
       : files_(files),
         clock_(clock),
         fetcher_(fetcher),
         materials_(materials),
-        observer_(observer) {
+        observer_(observer),
+        check_(check),
+        recorded_(materials.expected.state) {
     built_.path = std::move(path);
     built_.base = materials.base.name;
+    built_.storage_version = *materials.base.storage_version;
+    built_.unproven = check == Check::kNone;
     total_bytes_ = materials.base.plain_bytes;
-    for (size_t i = 0; i < materials.segments.size(); ++i) {
-      for (auto [overlap, end] = materials.overlaps.equal_range(i); overlap != end; ++overlap)
-        steps_.push_back({&overlap->second, /*needed=*/false});
-      steps_.push_back({&materials.segments[i]});
-      built_.segments += std::max(1U, materials.segments[i].segments);
+    for (const catalog::Object& segment : materials.segments) {
+      built_.segments += std::max(1U, segment.segments);
+      total_bytes_ += segment.plain_bytes;
+      if (materials.base.rights != 0 && segment.rights > materials.base.rights)
+        built_.rights_changed = true;
     }
-    for (const Step& step : steps_) total_bytes_ += step.segment->plain_bytes;
   }
 
   absl::StatusOr<BuiltDb> Run() {
@@ -69,14 +71,11 @@ class Builder {
 
   // The object for lack of which Run failed; null: it was something else.
   const catalog::Object* unreadable() const { return unreadable_; }
-  const std::optional<Contradiction>& contradiction() const { return contradiction_; }
+  // Whether Run failed because the db had another digest than recorded().
+  bool mismatch() const { return mismatch_; }
+  uint64_t recorded() const { return recorded_; }
 
  private:
-  struct Step {
-    const catalog::Object* segment = nullptr;
-    bool needed = true;  // false: the revision can be built without it
-  };
-
   absl::Status Fetched(const catalog::Object& object, absl::Status status) {
     if (ledger::IsDamage(status) || absl::IsUnavailable(status) ||
         absl::IsDeadlineExceeded(status)) {
@@ -88,10 +87,63 @@ class Builder {
   absl::Status RunSteps() {
     const base::Duration began = clock_.Monotonic();
     fetcher_.Expect(materials_.base);
-    for (const Step& step : steps_) fetcher_.Expect(*step.segment);
+    for (const catalog::Object& segment : materials_.segments) fetcher_.Expect(segment);
     RETURN_IF_ERROR(Fetched(materials_.base, FetchBase()));
     built_.fetch_time = clock_.Monotonic() - began;
-    return ReplayRows();
+    if (check_ == Check::kNone) return ReplayRows();
+    RETURN_IF_ERROR(CheckBaseState());
+    RETURN_IF_ERROR(ReplayRows());
+    return CheckState();
+  }
+
+  // Below its own revision and before segments without digests, it is all that can be checked.
+  absl::Status CheckBaseState() {
+    const catalog::Object& full = materials_.base;
+    const bool only_check = materials_.segments.empty() ? materials_.revision < full.last_revision
+                                                        : materials_.segments.back().run == 0;
+    if (full.state == 0 || recorded_ != 0 || !only_check) return absl::OkStatus();
+    return Compare(full.last_revision, full.state);
+  }
+
+  absl::Status CheckState() {
+    const uint64_t last_run = materials_.segments.empty() ? 0 : materials_.segments.back().run;
+    if (recorded_ == 0 && materials_.revision == materials_.base.last_revision)
+      recorded_ = materials_.base.state;
+    if (recorded_ == 0 && last_run == 0) return absl::OkStatus();
+    if (recorded_ == 0) {
+      return kUnproven.On(base::MakeStatus(
+          absl::StatusCode::kFailedPrecondition,
+          "no proof: no keeper has recorded a digest of revision {}, since it was archived before "
+          "the member's keys were read; `restore --unproven` restores it anyway",
+          materials_.revision));
+    }
+    const uint64_t wanted_run = materials_.expected.last_run;
+    if (wanted_run != 0 && wanted_run != last_run) {
+      mismatch_ = true;
+      return kUnproven.On(base::MakeStatus(
+          absl::StatusCode::kDataLoss,
+          "proof failed: nothing shows that revision {} had this content at that time",
+          materials_.revision));
+    }
+    const absl::Status same = Compare(materials_.revision, recorded_);
+    mismatch_ = kUnproven.IsOn(same);
+    return same;
+  }
+
+  absl::Status Compare(int64_t revision, uint64_t recorded) {
+    const base::Duration began = clock_.Monotonic();
+    ASSIGN_OR_RETURN(const uint64_t state, StateOfDb(files_, clock_, built_.path, revision));
+    built_.proof_time += clock_.Monotonic() - began;
+    if (state != recorded) {
+      return kUnproven.On(base::MakeStatus(
+          absl::StatusCode::kDataLoss,
+          "proof failed: revision {} has the digest {:016x} if it is built from {} and {}, but "
+          "was recorded with {:016x}",
+          revision, state, materials_.base.name, text::Counted(built_.segments, "segment"),
+          recorded));
+    }
+    built_.state_proof = StateProof{.revision = revision, .state = state};
+    return absl::OkStatus();
   }
 
   absl::Status FetchBase() {
@@ -126,7 +178,7 @@ class Builder {
     }
     built_.proof =
         HashProof{.revision = stated->to, .compact_revision = compact, .hash = hash.hash};
-    built_.proof_time = clock_.Monotonic() - began;
+    built_.proof_time += clock_.Monotonic() - began;
     return absl::OkStatus();
   }
 
@@ -140,7 +192,6 @@ class Builder {
           materials_.base.name, replay->bounds().compact_revision, replay->bounds().revision,
           materials_.base.compact_revision, materials_.base.last_revision);
     }
-    sources_.emplace(materials_.base.last_revision, &materials_.base);
     std::future<absl::Status> proven =
         std::async(std::launch::async, [&] { return Prove(*replay); });
     if (materials_.revision < replay->bounds().revision) {
@@ -171,28 +222,18 @@ class Builder {
     size_t next = 0;
     uint64_t done = materials_.base.plain_bytes;
     const auto fetch_more = [&] {
-      while (next < steps_.size() && coming.size() < kAhead) {
-        const catalog::Object& segment = *steps_[next++].segment;
+      while (next < materials_.segments.size() && coming.size() < kAhead) {
+        const catalog::Object& segment = materials_.segments[next++];
         coming.push_back(std::async(std::launch::async,
                                     [this, &segment] { return fetcher_.FetchBytes(segment); }));
       }
     };
-    for (const Step& step : steps_) {
-      const catalog::Object& segment = *step.segment;
+    for (const catalog::Object& segment : materials_.segments) {
       fetch_more();
       absl::StatusOr<std::string> bytes = coming.front().get();
       coming.pop_front();
-      if (!bytes.ok() && !step.needed) {
-        built_.notes.push_back(
-            fmt::format("two keepers' backups are joined after revision {} without comparing all "
-                        "they share: {}",
-                        replay.bounds().revision, base::Message(bytes.status())));
-        fetcher_.Warn(built_.notes.back());
-      } else if (step.needed || segment.first_revision <= replay.bounds().revision + 1) {
-        RETURN_IF_ERROR(Fetched(segment, bytes.status()));
-        RETURN_IF_ERROR(base::Annotate(ReplaySegment(replay, segment, *bytes), segment.name));
-        sources_.emplace(replay.bounds().revision, &segment);
-      }
+      RETURN_IF_ERROR(Fetched(segment, bytes.status()));
+      RETURN_IF_ERROR(base::Annotate(ReplaySegment(replay, segment, *bytes), segment.name));
       done += segment.plain_bytes;
       if (observer_.fetched) observer_.fetched(done, total_bytes_);
       if (observer_.replayed) observer_.replayed(replay.stats().rows_added);
@@ -200,31 +241,20 @@ class Builder {
     return absl::OkStatus();
   }
 
-  // Of a revision that another backup has brought already.
-  absl::Status Compare(const snapshot::Replay& replay, const catalog::Object& segment,
-                       const events::RevisionView& revision) {
-    const catalog::Object& source = *sources_.lower_bound(revision.revision)->second;
-    if (source.writer == segment.writer) return absl::OkStatus();
-    ASSIGN_OR_RETURN(const bool agrees, Agrees(replay, revision));
-    if (agrees) return absl::OkStatus();
-    contradiction_.emplace(Contradiction{source, segment});
-    return base::MakeStatus(
-        absl::StatusCode::kDataLoss,
-        "revision {} differs from that of another keeper in {}, so the timeline "
-        "has two histories, or a member had a wrong value",
-        revision.revision, source.name);
-  }
-
   absl::Status ReplaySegment(snapshot::Replay& replay, const catalog::Object& segment,
                              std::string_view bytes) {
     std::unordered_set<int64_t> leases;
     std::string tombstone;
+    const auto cut = materials_.cut_at.find(segment.name);
+    const int64_t last = cut == materials_.cut_at.end() ? materials_.revision : cut->second;
     ASSIGN_OR_RETURN(
         const events::SegmentFacts facts,
         events::ReadSegment(bytes, [&](const events::RevisionView& revision) -> absl::Status {
-          if (revision.revision > materials_.revision) return absl::OkStatus();
-          if (revision.revision <= replay.bounds().revision)
-            return Compare(replay, segment, revision);
+          if (revision.revision > last || revision.revision <= replay.bounds().revision) {
+            return absl::OkStatus();
+          }
+          if (revision.revision == materials_.revision && recorded_ == 0)
+            recorded_ = revision.state;
           int64_t sub = 0;
           for (const events::EventView& event : revision.events) {
             ASSIGN_OR_RETURN(const mvcc::KeyValue kv, mvcc::DecodeKeyValue(event.key_value));
@@ -265,10 +295,10 @@ class Builder {
   repository::Fetcher& fetcher_;
   const Materials& materials_;
   const BuildObserver& observer_;
-  std::vector<Step> steps_;
+  const Check check_;
+  uint64_t recorded_;  // the digest of the revision wanted; 0: none is known yet
+  bool mismatch_ = false;
   uint64_t total_bytes_ = 0;
-  std::map<int64_t, const catalog::Object*> sources_;  // by the last revision that each brought
-  std::optional<Contradiction> contradiction_;
   std::unordered_map<int64_t, int64_t> ttl_of_;
   const catalog::Object* unreadable_ = nullptr;
   BuiltDb built_;
@@ -283,49 +313,41 @@ void LeaveOut(absl::FunctionRef<bool(const catalog::Object&)> is_unusable,
   }
 }
 
-// Other materials for the same revision.
-std::optional<Materials> OtherMaterials(const catalog::Inventory& inventory,
-                                        const Materials& wanted) {
-  const auto found = catalog::Find(inventory, wanted.revision, wanted.base.timeline);
-  const auto* point = found.ok() ? std::get_if<catalog::RestorePoint>(&*found) : nullptr;
-  if (point == nullptr) return std::nullopt;
-  Materials other = MaterialsOf(inventory, *point);
+// Other materials for the same state.
+Materials MaterialsLike(const Materials& wanted, const catalog::Inventory& inventory,
+                        catalog::RestorePoint point) {
+  point.expected = wanted.expected;
+  Materials other = MaterialsOf(inventory, point);
   other.lease_ttl_default_seconds = wanted.lease_ttl_default_seconds;
   return other;
 }
 
-// Another keeper's snapshot stays if this one has archived its revision, so that the two are
-// compared, unless they are known to differ.
-void KeepOnly(const std::string& writer, const Contradiction& found,
-              catalog::Inventory* inventory) {
-  LeaveOut(
-      [&](const catalog::Object& o) {
-        return o.kind != catalog::Kind::kFull && *o.writer != writer;
-      },
-      inventory);
-  const std::vector<catalog::Range> archived =
-      catalog::Archived(catalog::PartsOf(*inventory, found.source.timeline).segments);
-  LeaveOut(
-      [&](const catalog::Object& o) {
-        const bool differs = o.name == found.source.name && *found.segment.writer == writer;
-        return *o.writer != writer && (differs || !catalog::Contains(archived, o.last_revision));
-      },
-      inventory);
+std::optional<Materials> ByRevisions(const catalog::Inventory& inventory, const Materials& wanted) {
+  const auto found = catalog::Find(inventory, wanted.revision, wanted.base.timeline);
+  const auto* point = found.ok() ? std::get_if<catalog::RestorePoint>(&*found) : nullptr;
+  if (point == nullptr) return std::nullopt;
+  return MaterialsLike(wanted, inventory, *point);
 }
 
-// Once keepers are known to differ, segments of two are not joined. The one whose backups are
-// nearest to the wanted revision stays, if they lead there.
-void KeepOneKeeper(const Materials& tried, const Contradiction& found,
-                   catalog::Inventory* inventory) {
-  std::set<std::string> seen;
-  for (auto segment = tried.segments.rbegin(); segment != tried.segments.rend(); ++segment) {
-    if (!seen.insert(segment->writer).second) continue;
-    catalog::Inventory alone = *inventory;
-    KeepOnly(segment->writer, found, &alone);
-    if (OtherMaterials(alone, tried).has_value())
-      return KeepOnly(segment->writer, found, inventory);
+std::vector<std::string> NamesIn(const Materials& materials) {
+  std::vector<std::string> names = {materials.base.name};
+  for (const catalog::Object& segment : materials.segments) names.push_back(segment.name);
+  return names;
+}
+
+// Where the recorded digests lead to materials that have failed, their snapshot is left out.
+std::optional<Materials> ByDigests(repository::Fetcher& fetcher, const Materials& wanted,
+                                   const std::set<std::vector<std::string>>& failed,
+                                   catalog::Inventory* inventory) {
+  RecordedStates states(*inventory, fetcher);
+  while (const std::optional<catalog::RestorePoint> point =
+             states.Trace(wanted.base.timeline, wanted.revision, wanted.expected.state,
+                          wanted.expected.last_run)) {
+    Materials other = MaterialsLike(wanted, *inventory, *point);
+    if (!failed.contains(NamesIn(other))) return other;
+    LeaveOut([&](const catalog::Object& o) { return &o == point->base; }, inventory);
   }
-  KeepOnly(tried.base.writer, found, inventory);
+  return std::nullopt;
 }
 
 void LeaveOutObject(const repository::Fetcher& fetcher, const catalog::Object& unusable,
@@ -353,30 +375,22 @@ absl::Status WithNearestPoint(const absl::Status& failure, const catalog::Invent
                           base::Message(failure), nearest);
 }
 
-}  // namespace
-
-Materials MaterialsOf(const catalog::Inventory& inventory, const catalog::RestorePoint& point) {
-  Materials materials{
-      .base = *point.base, .overlaps = OverlapsFor(inventory, point), .revision = point.revision};
-  for (const catalog::Piece& piece : point.segments) materials.segments.push_back(*piece.segment);
-  return materials;
-}
-
-absl::StatusOr<BuiltDb> BuildDb(base::Files& files, base::Clock& clock,
-                                repository::Fetcher& fetcher, const Materials& materials,
-                                const std::string& path, const BuildObserver& observer) {
+absl::StatusOr<BuiltDb> BuildFromAny(base::Files& files, base::Clock& clock,
+                                     repository::Fetcher& fetcher, Materials wanted,
+                                     const std::string& path, const BuildObserver& observer,
+                                     Check check) {
   std::optional<Materials> other;
   std::optional<ledger::Catalog> known;
-  bool in_doubt = !materials.base.suspect.empty();
+  bool in_doubt = !wanted.base.suspect.empty();
+  std::set<std::vector<std::string>> mismatches;
   std::vector<std::string> notes;
   absl::Status first_failure;
   for (int attempt = 1;; ++attempt) {
-    const Materials& tried = other.has_value() ? *other : materials;
-    Builder builder(files, clock, fetcher, tried, path, observer);
+    const Materials& tried = other.has_value() ? *other : wanted;
+    Builder builder(files, clock, fetcher, tried, path, observer, check);
     absl::StatusOr<BuiltDb> built = builder.Run();
     if (built.ok()) built->notes.insert(built->notes.begin(), notes.begin(), notes.end());
-    const std::optional<Contradiction>& contradiction = builder.contradiction();
-    if (built.ok() || (builder.unreadable() == nullptr && !contradiction.has_value())) return built;
+    if (built.ok() || (builder.unreadable() == nullptr && !builder.mismatch())) return built;
 
     first_failure.Update(built.status());
     if (!known.has_value()) {
@@ -384,31 +398,109 @@ absl::StatusOr<BuiltDb> BuildDb(base::Files& files, base::Clock& clock,
       if (!loaded.ok()) return first_failure;  // which is what the user has to know
       known = *std::move(loaded);
       // Before anything is left out: without its sound snapshot, a sound revision looks suspect.
-      in_doubt = in_doubt ||
-                 !catalog::WhySuspect(known->inventory, materials.base.timeline, materials.revision)
-                      .empty();
+      in_doubt =
+          in_doubt ||
+          !catalog::WhySuspect(known->inventory, wanted.base.timeline, wanted.revision).empty();
     }
-    if (contradiction.has_value()) {
-      KeepOneKeeper(tried, *contradiction, &known->inventory);
+    // Other materials must not lead to another history.
+    wanted.expected.state = builder.recorded();
+    if (builder.mismatch()) {
+      mismatches.insert(NamesIn(tried));
     } else {
       LeaveOutObject(fetcher, *builder.unreadable(), &*known);
     }
-    other = OtherMaterials(known->inventory, materials);
+    other = mismatches.empty() ? ByRevisions(known->inventory, wanted)
+                               : ByDigests(fetcher, wanted, mismatches, &known->inventory);
     // A suspect snapshot stands in for a sound one only if the revision is in doubt itself, which
     // the user was told before the restore began.
     const bool suspect =
         other.has_value() && catalog::Suspects(known->inventory).MayBeWrong(other->base);
-    if (!other.has_value() || (suspect && !in_doubt) || attempt == kAttemptsMax) {
-      return WithNearestPoint(first_failure, known->inventory, materials);
+    if (!other.has_value() || (suspect && !in_doubt && mismatches.empty()) ||
+        attempt == kAttemptsMax || mismatches.size() == kMismatchesMax) {
+      if (!kUnproven.IsOn(first_failure))
+        return WithNearestPoint(first_failure, known->inventory, wanted);
+      return kUnproven.On(base::MakeStatus(
+          first_failure.code(),
+          "{}; no other backups give that state, and `restore --unproven` restores it anyway",
+          base::Message(first_failure)));
     }
     notes.push_back(fmt::format(
         "{}; revision {} is built from {} and {} instead, with that snapshot's users and "
         "roles",
-        base::Message(built.status()), materials.revision, other->base.name,
-        text::Counted(other->segments.size(), "segment")));
+        builder.mismatch() ? "the planned backups are not all of the wanted history"
+                           : base::Message(built.status()),
+        wanted.revision, other->base.name, text::Counted(other->segments.size(), "segment")));
     if (suspect) notes.back() += "; that snapshot is suspect";
     fetcher.Warn(notes.back());
   }
+}
+
+}  // namespace
+
+Materials MaterialsOf(const catalog::Inventory& inventory, const catalog::RestorePoint& point) {
+  Materials materials{.base = *point.base, .revision = point.revision, .expected = point.expected};
+  for (const catalog::Piece& piece : point.segments) {
+    materials.segments.push_back(*piece.segment);
+    if (piece.last < std::min(piece.segment->last_revision, point.revision))
+      materials.cut_at[piece.segment->name] = piece.last;
+  }
+  if (materials.expected.state == 0 && !point.segments.empty()) {
+    materials.expected.state =
+        catalog::StateInCatalog(inventory, materials.segments.back(), point.revision);
+  }
+  return materials;
+}
+
+bool BuiltDb::IsExact() const {
+  if (unproven || (!state_proof.has_value() && !proof.has_value())) return false;
+  return segments == 0 || (state_proof.has_value() && state_proof->revision == bounds.revision);
+}
+
+std::string BuiltDb::ProofText() const {
+  if (unproven) return "NONE: restored because of --unproven";
+  if (!state_proof.has_value() && !proof.has_value())
+    return "NONE: these backups record neither a digest nor a HashKV";
+  const std::string matches =
+      state_proof.has_value()
+          ? fmt::format("matches at rev {} (digest {:016x} of all keys{})", state_proof->revision,
+                        state_proof->state,
+                        state_proof->revision == bounds.revision ? "" : " of the snapshot")
+          : fmt::format("matches at rev {} (HashKV {:08x} of the snapshot, compact {})",
+                        proof->revision, proof->hash, proof->compact_revision);
+  if (IsExact()) return matches;
+  return fmt::format("{}; only the snapshot was checked: the segments up to rev {} have no digests",
+                     matches, bounds.revision);
+}
+
+absl::StatusOr<VerifiedDb> BuildDb(base::Files& files, base::Clock& clock,
+                                   repository::Fetcher& fetcher, const Materials& materials,
+                                   const std::string& path, const BuildObserver& observer) {
+  ASSIGN_OR_RETURN(BuiltDb built,
+                   BuildFromAny(files, clock, fetcher, materials, path, observer, Check::kDigest));
+  return VerifiedDb(std::move(built));
+}
+
+absl::StatusOr<BuiltDb> BuildUnproven(base::Files& files, base::Clock& clock,
+                                      repository::Fetcher& fetcher, const Materials& materials,
+                                      const std::string& path, const BuildObserver& observer) {
+  absl::StatusOr<BuiltDb> built =
+      BuildFromAny(files, clock, fetcher, materials, path, observer, Check::kDigest);
+  if (!kUnproven.IsOn(built.status())) return built;
+  return BuildFromAny(files, clock, fetcher, materials, path, observer, Check::kNone);
+}
+
+absl::Status CheckFitToServe(const BuiltDb& built) {
+  if (!built.state_proof.has_value() && !built.proof.has_value()) {
+    return kUnproven.On(base::MakeStatus(
+        absl::StatusCode::kFailedPrecondition,
+        "no proof: the log records no HashKV of {}; --unproven restores it anyway", built.base));
+  }
+  if (!built.rights_changed) return absl::OkStatus();
+  return kUnproven.On(base::MakeStatus(
+      absl::StatusCode::kFailedPrecondition,
+      "users or roles changed after the snapshot {}, and revision {} would come back with the old "
+      "ones: add --unproven, and repeat those changes before clients connect",
+      built.base, built.bounds.revision));
 }
 
 }  // namespace restore

@@ -4,9 +4,11 @@
 
 #include <cstdint>
 #include <functional>
+#include <map>
 #include <optional>
 #include <string>
 #include <string_view>
+#include <utility>
 #include <vector>
 
 #include "absl/status/statusor.h"
@@ -16,7 +18,6 @@
 #include "catalog/inventory.h"
 #include "catalog/plan.h"
 #include "repository/fetch.h"
-#include "restore/seams.h"
 #include "snapshot/replay.h"
 
 namespace restore {
@@ -24,9 +25,11 @@ namespace restore {
 struct Materials {
   catalog::Object base;                    // a full
   std::vector<catalog::Object> segments;   // in order; what they share is taken once
-  Overlaps overlaps;                       // read only to compare two keepers' backups
   int64_t revision = 0;                    // the moment wanted
   int64_t lease_ttl_default_seconds = 60;  // of leases whose TTL could not be asked for
+  catalog::Expected expected;
+  // By name, the last revision taken of segments that go on with another history.
+  std::map<std::string, int64_t> cut_at;
 };
 
 // With the default for leases.
@@ -48,6 +51,12 @@ struct BuildObserver {
   std::function<void(uint64_t rows)> replayed = {};
 };
 
+// A digest that the file was found to have, as a run or a snapshot recorded it.
+struct StateProof {
+  int64_t revision = 0;  // the one wanted; else the snapshot's own
+  uint64_t state = 0;
+};
+
 struct BuiltDb {
   std::string path;
   // What it was made of: the materials, unless some of them could not be read.
@@ -55,17 +64,45 @@ struct BuiltDb {
   size_t segments = 0;
   snapshot::Bounds bounds;  // bounds.revision is the moment wanted
   snapshot::ReplayStats replay;
-  std::optional<HashProof> proof;  // nothing when the log states no HashKV of the base
-  std::vector<std::string> notes;  // what the reader should know, a line each
+  std::optional<HashProof> proof;         // nothing when the log states no HashKV of the base
+  std::optional<StateProof> state_proof;  // nothing with backups of store formats 1 and 2
+  bool unproven = false;                  // it was made by BuildUnproven
+  bool rights_changed = false;            // users or roles did, between the snapshot and the moment
+  std::string storage_version;            // "3.7.0"; empty before 3.6
+  std::vector<std::string> notes;         // what the reader should know, a line each
   base::Duration fetch_time{0}, replay_time{0}, proof_time{0};
+
+  // Whether the state of the moment itself was checked, and not only a snapshot before it.
+  bool IsExact() const;
+  // What was checked: "matches at rev 45 (digest 3fa9c1d2e5b60718)".
+  std::string ProofText() const;
 };
 
-// Builds `path`. Where no store has an object of the materials intact, or two keepers' objects
-// contradict each other, the same revision is built from others, if the fetcher's catalog has any;
-// a note says so. Errors: Fetcher's; DataLoss, saying where, when materials do not fit together or
-// the HashKV is not the one that was proven. The file is removed then.
-absl::StatusOr<BuiltDb> BuildDb(base::Files& files, base::Clock& clock,
-                                repository::Fetcher& fetcher, const Materials& materials,
-                                const std::string& path, const BuildObserver& observer);
+// A db whose digest is the recorded one, wherever the backups record digests.
+class VerifiedDb : public BuiltDb {
+  explicit VerifiedDb(BuiltDb built) : BuiltDb(std::move(built)) {}
+  friend absl::StatusOr<VerifiedDb> BuildDb(base::Files& files, base::Clock& clock,
+                                            repository::Fetcher& fetcher,
+                                            const Materials& materials, const std::string& path,
+                                            const BuildObserver& observer);
+};
+
+// Builds `path`, and ends by computing its digest. Where that is not the recorded one, or no store
+// has an object of the materials intact, the same state is built from others, if the fetcher's
+// catalog has any; a note says so. Errors: Fetcher's; DataLoss, saying where, when materials do not
+// fit together; marked kUnproven when the digest or the HashKV differs, or a run recorded no
+// digest. The file is removed then.
+absl::StatusOr<VerifiedDb> BuildDb(base::Files& files, base::Clock& clock,
+                                   repository::Fetcher& fetcher, const Materials& materials,
+                                   const std::string& path, const BuildObserver& observer);
+
+// For --unproven: as BuildDb, but where only the digest stands in the way, the db is built without
+// that check.
+absl::StatusOr<BuiltDb> BuildUnproven(base::Files& files, base::Clock& clock,
+                                      repository::Fetcher& fetcher, const Materials& materials,
+                                      const std::string& path, const BuildObserver& observer);
+
+// Fails, marked kUnproven, unless a cluster may be started on the db without asking anybody.
+absl::Status CheckFitToServe(const BuiltDb& built);
 
 }  // namespace restore

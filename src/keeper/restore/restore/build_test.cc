@@ -130,19 +130,6 @@ class BuildDbTest : public StoredBackupTest {
   std::vector<std::string> warnings_;
 };
 
-TEST_F(BuildDbTest, RefusesAMalformedRowThatItCompares) {
-  EditBase("key", [&](bolt::WriteBucket& keys) {
-    const mvcc::RevisionKeyBytes first({bounds_.revision, 0}), last({bounds_.revision, 1000});
-    ASSERT_OK(keys.Put(std::string(first.view()) + "??", ""));
-    ASSERT_OK(keys.Put(last.view(), ""));
-  });
-  wanted_.base.writer = "another";
-  wanted_.segments.clear();
-  wanted_.revision = bounds_.revision - 1;
-  AddPutWithLease(0, {});
-  EXPECT_THAT(Failure(), StatusIs(StatusCode::kDataLoss, HasSubstr("not a revision")));
-}
-
 TEST_F(BuildDbTest, ReportsWhatItBuiltOverAnyOlderFile) {
   files_.Put("/db", golden_ + golden_ + golden_ + "stale");
   wanted_.revision -= 5;

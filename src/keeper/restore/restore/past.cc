@@ -69,6 +69,7 @@ struct Moment::Impl {
       : file(files, random, dir) {}
   ScratchFile file;
   int64_t revision = 0;
+  std::string caveat;
   snapshot::OpenedDb db;  // goes before file
 };
 
@@ -86,7 +87,9 @@ absl::StatusOr<Moment> Moment::Open(base::Files& files, base::Clock& clock, base
   moment.impl_ = std::make_unique<Impl>(files, random, dir);
   const Plan plan = MakePlan(inventory, point, std::chrono::minutes(1), clock.Wall());
   const std::string& path = moment.impl_->file.path();
-  RETURN_IF_ERROR(BuildDb(files, clock, fetcher, plan.materials, path, {}).status());
+  ASSIGN_OR_RETURN(const VerifiedDb built,
+                   BuildDb(files, clock, fetcher, plan.materials, path, {}));
+  if (!built.IsExact()) moment.impl_->caveat = built.ProofText();
   moment.impl_->revision = point.revision;
   ASSIGN_OR_RETURN(moment.impl_->db,
                    snapshot::OpenChecked(files, clock, path, {.verify_trailer = false}));
@@ -94,6 +97,7 @@ absl::StatusOr<Moment> Moment::Open(base::Files& files, base::Clock& clock, base
 }
 
 int64_t Moment::revision() const { return impl_->revision; }
+const std::string& Moment::caveat() const { return impl_->caveat; }
 const std::string& Moment::path() const { return impl_->file.path(); }
 
 absl::StatusOr<std::map<std::string, Entry>> Moment::State(

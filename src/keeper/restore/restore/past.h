@@ -30,6 +30,7 @@ struct Entry {
   int64_t version = 0;
   int64_t lease = 0;
   bool value_hidden = false;
+  friend bool operator==(const Entry&, const Entry&) = default;
 };
 
 // Puts a key or a value into JSON under `name`, or, where it is no UTF-8, as `name`_base64.
@@ -51,7 +52,8 @@ class Moment {
                                      const catalog::RestorePoint& point, const std::string& dir);
 
   int64_t revision() const;
-  const std::string& path() const;  // of the db, until this goes
+  const std::string& caveat() const;  // what was checked, if that was less than this state
+  const std::string& path() const;    // of the db, until this goes
   // The live keys that `wanted` accepts.
   absl::StatusOr<std::map<std::string, Entry>> State(
       absl::FunctionRef<bool(std::string_view key)> wanted) const;

@@ -7,6 +7,7 @@
 #include <optional>
 #include <utility>
 
+#include "base/bytes.h"
 #include "base/files.h"
 #include "base/split.h"
 #include "base/status.h"
@@ -206,9 +207,12 @@ std::vector<HostBundle> BundlesInUse(std::vector<HostBundle> bundles,
 }
 
 nlohmann::json AgreementJson(const Agreement& agreement) {
-  return {{"cluster", agreement.cluster},   {"timeline", agreement.timeline.Name()},
-          {"revision", agreement.revision}, {"bump_to", agreement.bump_to},
-          {"token", agreement.token},       {"initial_cluster", agreement.initial_cluster}};
+  nlohmann::json json = {
+      {"cluster", agreement.cluster},   {"timeline", agreement.timeline.Name()},
+      {"revision", agreement.revision}, {"bump_to", agreement.bump_to},
+      {"token", agreement.token},       {"initial_cluster", agreement.initial_cluster}};
+  if (agreement.state != 0) json["state"] = fmt::format("{:016x}", agreement.state);
+  return json;
 }
 
 std::string OldDataName(const Agreement& agreement) {
@@ -248,10 +252,13 @@ absl::StatusOr<PlanFile> ParsePlan(std::string_view text) {
                               .bump_to = PlanNumber(json, "bump_to"),
                               .token = PlanString(json, "token"),
                               .initial_cluster = PlanString(json, "initial_cluster")}};
+  const bool has_state =
+      !json.contains("state") || base::ParseHex16(PlanString(json, "state"), &plan.agreement.state);
   const Agreement& agreed = plan.agreement;
   for (const auto& [name, valid] :
-       {std::pair("timeline", timeline.has_value()), std::pair("revision", agreed.revision > 0),
-        std::pair("bump_to", agreed.bump_to > 0), std::pair("token", !agreed.token.empty())}) {
+       {std::pair("state", has_state), std::pair("timeline", timeline.has_value()),
+        std::pair("revision", agreed.revision > 0), std::pair("bump_to", agreed.bump_to > 0),
+        std::pair("token", !agreed.token.empty())}) {
     if (valid) continue;
     return base::MakeStatus(absl::StatusCode::kInvalidArgument, "\"{}\" is missing or invalid",
                             name);

@@ -27,6 +27,7 @@ struct Agreement {
   int64_t bump_to = 0;
   std::string token;
   std::string initial_cluster;
+  uint64_t state = 0;  // its digest, where two histories have the revision
 };
 nlohmann::json AgreementJson(const Agreement& agreement);
 // The folder to which `apply` moves the old data: "before-TOKEN".

@@ -89,6 +89,7 @@ Plan MakePlan(const catalog::Inventory& inventory, const catalog::RestorePoint& 
   plan.materials.lease_ttl_default_seconds = std::max(
       int64_t{1}, std::chrono::duration_cast<std::chrono::seconds>(lease_ttl_default).count());
   plan.replaces = catalog::TimelinesOf(inventory).back();
+  plan.point = point.Text();
   plan.seen = point.seen;
   plan.possibly = point.possibly;
   plan.shown_twice = point.shown_twice;
@@ -124,12 +125,14 @@ absl::StatusOr<Report> Run(base::Files& files, base::Clock& clock, base::Random&
   RETURN_IF_ERROR(snapshot::PlanRestore(files, member).status());
 
   const std::string db = destination->db_path();
-  ASSIGN_OR_RETURN(report.built, BuildDb(files, clock, fetcher, plan.materials, db, observer));
-  if (!report.built.proof.has_value() && !options.unproven) {
-    return kUnproven.On(
-        base::MakeStatus(absl::StatusCode::kFailedPrecondition,
-                         "no proof: the log records no HashKV of {}; --unproven restores it anyway",
-                         plan.materials.base.name));
+  if (options.unproven) {
+    ASSIGN_OR_RETURN(report.built,
+                     BuildUnproven(files, clock, fetcher, plan.materials, db, observer));
+  } else {
+    ASSIGN_OR_RETURN(report.built, BuildDb(files, clock, fetcher, plan.materials, db, observer));
+    // A private copy is served without authentication.
+    if (options.for_inspection) report.built.rights_changed = false;
+    RETURN_IF_ERROR(CheckFitToServe(report.built));
   }
   if (options.bump)
     RETURN_IF_ERROR(snapshot::ShrinkTo(files, clock, db, SizeThatFits(plan.materials.base)));

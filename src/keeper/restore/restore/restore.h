@@ -23,6 +23,7 @@ namespace restore {
 
 struct Plan {
   Materials materials;
+  std::string point;   // the revision as --to takes it
   catalog::Seen seen;  // when the revision wanted came
   // The error bar of a moment: the newest revision that may have been there too; and whether the
   // clock showed that moment twice. See catalog::RestorePoint.
@@ -76,8 +77,8 @@ struct Report {
 // members that were restored to different data never form one cluster.
 //
 // Errors: BuildDb's; CheckDirectories'; InvalidArgument for a member
-// that is not in its cluster or a bump below the revision; FailedPrecondition "no proof: ..." when
-// the log states nothing by which the result could be checked.
+// that is not in its cluster or a bump below the revision; unless `unproven` is set,
+// CheckFitToServe's.
 absl::StatusOr<Report> Run(base::Files& files, base::Clock& clock, base::Random& random,
                            repository::Fetcher& fetcher, const Plan& plan, const Options& options,
                            const BuildObserver& observer);

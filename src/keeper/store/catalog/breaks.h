@@ -24,6 +24,7 @@ struct GoodPoint {
   Timeline timeline;
   int64_t revision = 0;
   Time time{0};
+  uint64_t state = 0;  // its digest, where two histories have the revision
 };
 
 struct Alarm {

@@ -4,6 +4,7 @@
 
 #include "base/check.h"
 #include "base/status.h"
+#include "catalog/recordings.h"
 #include "catalog/timetable.h"
 
 namespace catalog {
@@ -210,15 +211,6 @@ absl::StatusOr<Found> FindTime(const View& view, Time time) {
   return found;
 }
 
-// The timeline that was living at `time`: the last one that had begun.
-Timeline LivingAt(const Inventory& inventory, const std::vector<Timeline>& timelines, Time time) {
-  for (size_t i = timelines.size(); i-- > 1;) {
-    const std::optional<Time> begin = Timetable(inventory, timelines[i]).begin();
-    if (begin && *begin <= time) return timelines[i];
-  }
-  return timelines.front();
-}
-
 // Whether `a` serves better than `b` at the same distance. Users, roles and leases change without
 // a new revision, so the later snapshot comes first.
 bool Better(const Object& a, const Object& b) {
@@ -250,6 +242,19 @@ const Object* Nearest(const Parts& parts, const std::vector<Range>& archived, in
 
 }  // namespace
 
+std::string RestorePoint::Text() const {
+  return RevisionText(revision, expected.contested ? expected.state : 0);
+}
+
+Timeline LivingAt(const Inventory& inventory, Time time) {
+  const std::vector<Timeline> timelines = TimelinesOf(inventory);
+  for (size_t i = timelines.size(); i-- > 1;) {
+    const std::optional<Time> begin = Timetable(inventory, timelines[i]).begin();
+    if (begin && *begin <= time) return timelines[i];
+  }
+  return timelines.front();
+}
+
 const Object* ChooseBase(const Parts& parts, const std::vector<Range>& archived, int64_t target) {
   if (target < 1) return nullptr;
   for (const Standing standing : {Standing::kSound, Standing::kDoubtful, Standing::kMarked}) {
@@ -268,7 +273,7 @@ absl::StatusOr<Found> Find(const Inventory& inventory, const Target& target,
   }
   const Time* time = std::get_if<Time>(&target);
   if (!timeline) {
-    timeline = time != nullptr ? LivingAt(inventory, timelines, *time) : timelines.back();
+    timeline = time != nullptr ? LivingAt(inventory, *time) : timelines.back();
   }
   View view = Look(inventory, *timeline, *timeline == timelines.back(), time);
   view.as_of = time != nullptr ? *time : as_of;

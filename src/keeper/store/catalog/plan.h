@@ -19,6 +19,13 @@ struct Latest {};
 // The newest revision that can be restored, a revision, or a moment.
 using Target = std::variant<Latest, int64_t, Time>;
 
+// What a restore has to arrive at. Find leaves it empty; ops/forks.h fills it in.
+struct Expected {
+  uint64_t state = 0;      // the digest; 0: whichever the plan's last object has recorded
+  uint64_t last_run = 0;   // unless 0, that run's segments have to bring the revision
+  bool contested = false;  // another history may have the revision too, so commands name `state`
+};
+
 struct RestorePoint {
   Timeline timeline;
   const Object* base = nullptr;
@@ -50,6 +57,10 @@ struct RestorePoint {
   Proof proof;
 
   uint64_t bytes_to_fetch = 0;  // as stored; base, segments and refine
+
+  Expected expected;
+  // The revision as --to takes it.
+  std::string Text() const;
 };
 
 // The target lies where nothing can be restored.
@@ -75,6 +86,9 @@ using Found = std::variant<RestorePoint, InHole>;
 absl::StatusOr<Found> Find(const Inventory& inventory, const Target& target,
                            std::optional<Timeline> timeline = std::nullopt,
                            std::optional<Time> as_of = std::nullopt);
+
+// The timeline that was living at `time`: the last one that had begun. Requires that there is one.
+Timeline LivingAt(const Inventory& inventory, Time time);
 
 // The full from which `target` is restored with the least: the nearest below from which segments
 // lead to it; else the nearest above that holds it. A doubtful full, and then a suspect one, serves

@@ -18,6 +18,7 @@
 #include "catalog/coverage.h"
 #include "catalog/dates.h"
 #include "catalog/plan.h"
+#include "catalog/recordings.h"
 #include "catalog/rollup.h"
 #include "catalog/timetable.h"
 #include "catalog/windows.h"
@@ -49,6 +50,7 @@ class Retainer {
   std::string SuspectOfTheLiving() const;
   void MeasureWindow(Branch* branch, bool living);
   void KeepWindow(const Branch& branch);
+  void KeepBothHistories(const Branch& branch);
   void KeepLadder(const Dating& date_of);
   void KeepRungs(Period period, uint32_t count, const Dating& date_of);
   void KeepProven();
@@ -163,6 +165,16 @@ void Retainer::KeepWindow(const Branch& branch) {
     if (segment->last_revision <= above) continue;
     Keep(segment, segment->last_revision < since ? "leads to the recovery window"
                                                  : "in the recovery window");
+  }
+}
+
+// Revision numbers do not tell which snapshot stands in for which, so none goes while the window
+// has two histories.
+void Retainer::KeepBothHistories(const Branch& branch) {
+  const std::optional<int64_t> contested = NewestContested(branch.parts);
+  if (!branch.since || !contested || *contested < *branch.since) return;
+  for (const Object* full : branch.parts.fulls) {
+    if (full->last_revision >= *branch.since) Keep(full, "the recovery window has two histories");
   }
 }
 
@@ -518,6 +530,7 @@ RetentionPlan Retainer::Run() {
     return plan;
   }
   for (const Branch& branch : branches_) KeepWindow(branch);
+  for (const Branch& branch : branches_) KeepBothHistories(branch);
   // Of two clocks that contradict each other either may be right, so both are served.
   std::vector<Dating> datings = {OwnDate};
   if (dates_.AnyCorrected()) datings.emplace_back([this](const Object& o) { return TimeOf(o); });
