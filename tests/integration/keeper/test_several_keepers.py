@@ -7,6 +7,7 @@ from typing import Any
 import pytest
 from engram_testing import wait_for
 from rig import DAMAGED, KEY, UNPROVEN, USAGE, Keeper, Rig, compare
+from test_membership import share_store
 
 
 @pytest.fixture
@@ -179,3 +180,25 @@ def test_the_first_nodes_bundle_paths_work_without_super_admin_conf(r: Rig) -> N
     r.keeper.ok("backup")
     r.keeper.ok("bundle", "take")
     assert not risks(r.keeper)
+
+
+def test_a_damaged_segment_that_another_keeper_has_too_is_no_loss(new_rig):
+    r = new_rig("engram")
+    first, second = r.keeper, r.another_keeper("second")
+    share_store(first, second)
+    for keeper in (first, second):
+        keeper.start()
+    revision = r.client.put("/a", "1")
+    for keeper in (first, second):
+        keeper.archived(revision)
+        keeper.stop()
+    one, other = first.store().rglob("*.seg")
+
+    one.write_bytes(bytes(one.stat().st_size))
+    assert "nothing is lost" in first.ok("verify", "--all").err
+    assert "no intact copy" not in first.run("status").out
+    assert first.ok("get", "/a", "--at", str(revision)).out == "1\n"
+
+    other.write_bytes(bytes(other.stat().st_size))
+    first.fails(DAMAGED, "verify", "--all")
+    assert "no intact copy" in first.run("status").out

@@ -13,6 +13,7 @@
 #include "catalog/drills.h"
 #include "catalog/expected_copies.h"
 #include "catalog/reach.h"
+#include "catalog/recordings.h"
 #include "catalog/rollup.h"
 #include "catalog/windows.h"
 #include "config/units.h"
@@ -106,6 +107,7 @@ void SummarizeObjects(const config::Cluster& cluster, const ledger::Catalog& kno
   const catalog::Suspects suspects(known.inventory);
   const catalog::Containers containers(known.inventory);
   const catalog::ExpectedCopies expected(known.inventory, known.own_writer, now);
+  const std::set<std::string> redundant = catalog::RedundantLosses(known.inventory);
   const catalog::Object* proven = nullptr;
   for (const catalog::Object& o : known.inventory.objects) {
     // Of a roll-up it matters where its parts are.
@@ -125,7 +127,8 @@ void SummarizeObjects(const config::Cluster& cluster, const ledger::Catalog& kno
       continue;
     }
     if (o.stores.empty() && !o.damaged.empty()) {
-      summary->objects_lost += !LossIsAcknowledged(known, containers, o);
+      summary->objects_lost +=
+          !redundant.contains(o.name) && !LossIsAcknowledged(known, containers, o);
       continue;
     }
     for (const std::string& store : cluster.stores) {

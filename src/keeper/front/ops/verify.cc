@@ -9,6 +9,8 @@
 
 #include "agent/daemon_files.h"
 #include "base/status.h"
+#include "catalog/damage.h"
+#include "catalog/recordings.h"
 #include "ledger/copies.h"
 #include "ledger/findings.h"
 #include "maintenance/verify.h"
@@ -179,10 +181,21 @@ absl::StatusOr<VerifyResult> Verify(const Context& context, const VerifyRequest&
     result.unrecorded.push_back(fmt::format("{} in store {}", one.name, one.store));
   result.empty = found.empty;
   result.acknowledged = ledger::TextsOf(backups.catalog().acknowledged);
+  std::set<std::pair<std::string, std::string>> damaged;
+  for (const repository::BadCopy& copy : found.bad) {
+    if (ledger::IsDamage(copy.why)) damaged.emplace(copy.name, copy.store);
+  }
+  const std::set<std::string> redundant =
+      damaged.empty() ? std::set<std::string>()
+                      : catalog::RedundantLosses(catalog::WithDamage(backups.inventory(), damaged));
   for (const repository::BadCopy& copy : found.bad) {
     const auto loss = ledger::Finding::LostCopy(copy.store, copy.name);
     if (ledger::IsDamage(copy.why) && ledger::IsAcknowledged(backups.catalog(), loss)) {
       result.acknowledged.push_back(loss.Text());
+    } else if (ledger::IsDamage(copy.why) && redundant.contains(copy.name)) {
+      context.messages.Warn(fmt::format(
+          "{} is damaged in store {}; nothing is lost, since other segments have its revisions",
+          copy.name, copy.store));
     } else {
       result.bad.push_back(copy);
     }

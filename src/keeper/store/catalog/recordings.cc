@@ -7,6 +7,8 @@
 #include <unordered_map>
 #include <utility>
 
+#include "catalog/coverage.h"
+
 namespace catalog {
 
 const Object& Recording::ObjectOf(int64_t revision) const {
@@ -63,6 +65,27 @@ std::optional<int64_t> NewestContested(const Parts& parts) {
     add(segment->last_revision, segment->state);
   }
   return newest;
+}
+
+std::set<std::string> RedundantLosses(const Inventory& inventory) {
+  std::map<Timeline, std::vector<const Object*>> lost;
+  for (const Object& o : inventory.objects) {
+    if (o.kind == Kind::kSegment && !o.pruned && !o.damaged.empty() && !Usable(o))
+      lost[o.timeline].push_back(&o);
+  }
+  std::set<std::string> names;
+  for (const auto& [timeline, segments] : lost) {
+    Parts parts = PartsOf(inventory, timeline);
+    std::erase_if(parts.segments, [](const Object* segment) { return AwaitsProof(*segment); });
+    const std::vector<Range> archived = Archived(parts.segments);
+    parts.segments.insert(parts.segments.end(), segments.begin(), segments.end());
+    if (NewestContested(parts).has_value()) continue;
+    for (const Object* segment : segments) {
+      if (Covers(archived, {segment->first_revision, segment->last_revision}))
+        names.insert(segment->name);
+    }
+  }
+  return names;
 }
 
 std::string RevisionText(int64_t revision, uint64_t state) {

@@ -5,6 +5,7 @@
 
 #include <cstdint>
 #include <optional>
+#include <set>
 #include <string>
 #include <vector>
 
@@ -46,6 +47,10 @@ int64_t NewestProven(const Parts& parts, int64_t revision);
 
 // The newest revision of which the catalog itself has two digests.
 std::optional<int64_t> NewestContested(const Parts& parts);
+
+// The names of the segments without an intact copy whose revisions other segments have, as far as
+// the catalog shows of the same history. No restore point is lost with them.
+std::set<std::string> RedundantLosses(const Inventory& inventory);
 
 // A revision as --to takes it: "45", or with a digest "45@3fa9c1d2e5b60718".
 std::string RevisionText(int64_t revision, uint64_t state);
