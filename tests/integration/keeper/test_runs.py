@@ -101,6 +101,19 @@ def test_a_lease_keeps_its_time_to_live_if_the_member_dies_before_the_segment_cl
     assert restored.call("/v3/lease/timetolive", {"ID": str(lease)})["grantedTTL"] == "10"
 
 
+def test_a_lease_that_ended_while_the_keeper_was_down_does_not_come_back_for_an_hour(new_rig: NewRig) -> None:
+    began = time.time()
+    r = new_rig("engram")
+    r.keeper.start().archived(r.client.put("before", "v"))
+    r.keeper.stop()
+    lease = r.client.grant(10)
+    revision = r.client.put("/lock", "held", lease)
+    r.client.call("/v3/lease/revoke", {"ID": str(lease)})
+    r.keeper.start().archived(revision + 1)
+    restored = r.on(r.keeper.restore(revision, "restored")[0]).client()
+    assert int(restored.call("/v3/lease/timetolive", {"ID": str(lease)}).get("grantedTTL", 0)) <= time.time() - began + 2
+
+
 def test_only_the_prefixes_of_kubernetes_are_stored_in_the_clear(new_rig: NewRig) -> None:
     r = new_rig("engram")
     put_all(r.client, [f"/registry/pods/{i}" for i in range(40)] + [f"/sessions/SECRET/{i}" for i in range(12)] + ["SECRET/user"])

@@ -39,6 +39,26 @@ bool IsOfCluster(const capture::MemberState& source, const capture::HistoryMark&
          capture::HasMajorityOf(after.members, source.members);
 }
 
+// Whether the other voters confirm a snapshot that differs from a delivery, also the one that sent
+// that.
+bool NoVoterHasTheOldState(capture::Cluster& cluster, const capture::HistoryMark& mark,
+                           const capture::Full& full, const std::vector<Delivery>& deliveries) {
+  const capture::States& own = full.examination.states;
+  for (const Delivery& old : deliveries) {
+    const int64_t revision = std::min(own.last(), old.states.last());
+    const events::StateDigest found = own.At(revision);
+    if (found == 0 || old.states.At(revision) == 0 || old.states.At(revision) == found) continue;
+    const std::vector<capture::KnownState> others =
+        cluster.StatesOfVoters(mark, full.member.member_id, revision, kMemberTimeout);
+    const bool sender_answered =
+        old.member_id == full.member.member_id ||
+        std::ranges::count(others, old.member_id, &capture::KnownState::member_id) > 0;
+    return sender_answered && !others.empty() &&
+           std::ranges::all_of(others, [&](const auto& other) { return other.digest == found; });
+  }
+  return false;
+}
+
 // What another endpoint has at the snapshot's revision.
 absl::StatusOr<Delivery> ReadAnotherMember(capture::Cluster& cluster, const capture::Full& full) {
   const std::vector<capture::MemberState> members = cluster.SurveyQuorum(kMemberTimeout);
@@ -182,8 +202,8 @@ absl::StatusOr<std::optional<BackupResult>> SnapshotJob::TakeOn(
   if (!IsOfCluster(full.member, before, timeline.state().mark)) return std::nullopt;
 
   catalog::Object object = Describe(timeline, download);
-  if (Prove(timeline, full, previous, &object) && full.origin.voters == 1 && previous.has_value()) {
-    // With no other member to be wrong, this is another history that outgrew the old one unseen.
+  if (Prove(timeline, full, previous, &object) && previous.has_value()) {
+    // Another history has outgrown the old one unseen.
     RETURN_IF_ERROR(tracker_.OnDiverged(timeline, object.suspect));
     return std::nullopt;
   }
@@ -316,7 +336,11 @@ bool SnapshotJob::Prove(const ActiveTimeline& timeline, const capture::Full& ful
                {"cluster", context_.cluster.name}, {"why", other.status()});
     }
   }
-  return JudgeSnapshot(full, evidence, object);
+  const bool differs_from_itself = JudgeSnapshot(full, evidence, object);
+  if (full.origin.voters == 1) return differs_from_itself;
+  return catalog::HasCause<catalog::cause::Dispute>(object->suspect) &&
+         NoVoterHasTheOldState(tracker_.cluster(), timeline.state().mark, full,
+                               evidence.deliveries);
 }
 
 absl::Status SnapshotJob::ProveByRpc(const capture::Full& full, catalog::Object* object) const {

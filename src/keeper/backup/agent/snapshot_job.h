@@ -66,7 +66,7 @@ class SnapshotJob {
   absl::StatusOr<Download> DownloadFromAnyMember(const std::optional<catalog::Object>& previous,
                                                  const Request& request);
   catalog::Object Describe(const ActiveTimeline& timeline, const Download& download) const;
-  // Returns what JudgeSnapshot does.
+  // Returns whether the snapshot is of another history.
   bool Prove(const ActiveTimeline& timeline, const capture::Full& full,
              const std::optional<catalog::Object>& previous, catalog::Object* object) const;
   absl::Status ProveByRpc(const capture::Full& full, catalog::Object* object) const;

@@ -42,6 +42,7 @@ constexpr base::Duration kStepMin = std::chrono::seconds(1);
 constexpr size_t kKnownLeasesMax = 1'000'000;
 // Measurements of the lag that wait for their revision; an hour's.
 constexpr size_t kOwedMax = 3600;
+constexpr base::Duration kEndedLeaseLifeMax = std::chrono::hours(1);
 constexpr int kReadFailuresMax = 3;
 constexpr size_t kSaltBytes = 16;
 
@@ -382,7 +383,7 @@ class Archiver::Session {
 
   void MeetLease(int64_t id) {
     if (s_.known_leases.size() >= kKnownLeasesMax) s_.known_leases.clear();
-    if (s_.known_leases.insert(id).second) met_leases_.push_back(id);
+    if (s_.known_leases.insert(id).second) met_leases_.push_back({id, not_yet_seen_});
   }
 
   // Of the last segment that was closed.
@@ -419,20 +420,25 @@ class Archiver::Session {
   void LookUpLeases() {
     for (; !met_leases_.empty(); met_leases_.pop_front()) {
       etcdserverpb::LeaseTimeToLiveRequest request;
-      request.set_id(met_leases_.front());
+      request.set_id(met_leases_.front().id);
       const auto answer = client_->Call(client::kLeaseTimeToLive, request,
                                         {.timeout = kCallTimeout, .fail_fast = true});
       leases_answer_ = !IsUnreachable(answer.status());
       if (!leases_answer_) return;
-      // 0 if it is gone already: a restore takes the policy's default.
-      grants_.push_back(
-          {.id = request.id(), .ttl_seconds = answer.ok() ? answer->grantedttl() : 0});
+      int64_t ttl_seconds = answer.ok() ? answer->grantedttl() : 0;
+      // Of a lease that has ended already, it is known how long its keys lasted at most.
+      const base::Duration life = s_.clock.Wall() - met_leases_.front().since;
+      if (answer.ok() && ttl_seconds == 0 && life >= base::Duration(0) &&
+          life < kEndedLeaseLifeMax) {
+        ttl_seconds = std::chrono::floor<std::chrono::seconds>(life).count() + 1;
+      }
+      grants_.push_back({.id = request.id(), .ttl_seconds = ttl_seconds});
     }
   }
 
   std::vector<events::LeaseGrant> TakeGrants() {
     LookUpLeases();
-    for (const int64_t id : std::exchange(met_leases_, {})) {
+    for (const auto& [id, since] : std::exchange(met_leases_, {})) {
       grants_.push_back({.id = id, .ttl_seconds = 0});
       s_.known_leases.erase(id);
     }
@@ -538,7 +544,11 @@ class Archiver::Session {
   base::Duration interval_{0};            // of the open segment
   events::StateDigest state_before_ = 0;  // the open segment
   events::StateDigest newest_state_ = 0;
-  std::deque<int64_t> met_leases_;          // to be looked up
+  struct MetLease {
+    int64_t id = 0;
+    base::Duration since{0};  // wall clock: no key of this run had it before; 0: unknown
+  };
+  std::deque<MetLease> met_leases_;         // to be looked up
   std::vector<events::LeaseGrant> grants_;  // for the open segment
   bool leases_answer_ = true;
   uint64_t rights_ = 0;

@@ -109,6 +109,17 @@ TEST_F(CompactionTest, WritesTheNextGenerationIntoEveryStore) {
   EXPECT_EQ(std::get<Annotated>(Announcement(Generation(8))).name, Generation(8));
 }
 
+TEST_F(CompactionTest, AWitnessStaysUntilRetentionHasPassedItsSegments) {
+  known_.inventory.witnesses[9] = {place_.timeline, 9, 4, {40, 50}};
+  EXPECT_EQ(Written().inventory.Witnessed(9, 5), 50u) << "its segment may be on its way";
+  known_.inventory.pruned_up_to[place_.timeline] = 8;
+  catalog::Object& segment = Add(catalog::Kind::kSegment, 5);
+  segment.run = 9;
+  EXPECT_EQ(Written().inventory.Witnessed(9, 5), 50u);
+  segment.pruned = true;
+  EXPECT_TRUE(Written().inventory.witnesses.empty());
+}
+
 TEST_F(CompactionTest, AnIncompleteCatalogTouchesNoStore) {
   known_.checkpoint.name = Generation(1);
   const auto expect_refused = [&](const std::string& text) {

@@ -9,6 +9,7 @@
 #include "base/random.h"
 #include "base/sha256.h"
 #include "base/testing.h"
+#include "catalog/breaks.h"
 #include "ledger/inventory_builder.h"
 #include "stores/file_store.h"
 #include "support/memory_files.h"
@@ -238,6 +239,34 @@ TEST_F(LoadTest, ABlindStartIsSuspectWhereOnlyTheRaftIndexFell) {
   ASSERT_OK_AND_ASSIGN(const Catalog known, Load());
   EXPECT_EQ(known.inventory.objects.front().suspect, "");
   EXPECT_THAT(known.inventory.objects.back().suspect, HasSubstr("does not continue timeline"));
+}
+
+TEST_F(LoadTest, AWitnessGivesASegmentItsDigests) {
+  const Place place = PlaceOf('a');
+  catalog::Object segment = Segment(place, 20);
+  segment.first_revision = segment.last_revision = 20;
+  segment.run = 9;
+  const Witnessed witness{{.run = 9, .first_revision = 19, .states = {190, 200}}};
+  Write(place, {Of(1, 10, OpeningOf()), Of(2, 11, witness), Of(3, 12, Stored{segment})});
+  ASSERT_OK_AND_ASSIGN(const Catalog known, Load());
+  EXPECT_EQ(known.inventory.objects.front().state_before, 190u);
+  EXPECT_EQ(known.inventory.objects.front().state, 200u);
+  EXPECT_EQ(known.inventory.Witnessed(9, 21), 0u);
+}
+
+TEST_F(LoadTest, KeepersThatStartTogetherRaiseNoAlarm) {
+  Fact opening = OpeningOf();
+  std::get<Opened>(opening).why = kFirstSeen;
+  const Place first = PlaceOf('a');
+  Place second = PlaceOf('b');
+  ++second.timeline.number;
+  catalog::Object snapshot = Segment(first, 20);
+  snapshot.kind = catalog::Kind::kFull;
+  Write(first, {Of(1, 10, opening), Of(2, 30, Stored{snapshot})});
+  Write(second, {Of(1, 20, opening)});
+  ASSERT_OK_AND_ASSIGN(const Catalog known, Load());
+  EXPECT_THAT(known.inventory.timelines, ElementsAre(second.timeline, first.timeline));
+  EXPECT_FALSE(catalog::FindAlarm(known.inventory).has_value());
 }
 
 // Whether a blind start is suspect, after a timeline that began at raft index `began` and has a
