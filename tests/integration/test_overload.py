@@ -1,10 +1,11 @@
 """After a pause or a burst, a member serves what waits, and does no work for clients that have given up."""
 import concurrent.futures
 import re
+import socket
 
 import pytest
 from engram_testing import b64, wait_for
-from raw_grpc import DATA, END_HEADERS, END_STREAM, HEADERS, RST_STREAM, exchange, field, fields, frame, head_and_message, successes
+from raw_grpc import DATA, END_HEADERS, END_STREAM, HEADERS, RST_STREAM, SETTINGS, exchange, field, fields, frame, head_and_message, successes
 
 PREFIX = field(1, b"small/") + field(2, b"small0")
 CANCEL = b"\0\0\0\x08"
@@ -63,3 +64,16 @@ def test_a_page_is_the_same_wherever_it_is_built(value_bytes, member):
         records = [dict(fields(record)) for number, record in response if number == 2]
         assert [(record[1], len(record[5])) for record in records] == [(f"small/{i:05}".encode(), value_bytes) for i in range(limit or 120)]
         assert (dict(response).get(3, 0), dict(response)[4]) == (limit > 0, 120)
+
+
+def test_little_is_built_of_a_large_page_that_its_client_does_not_take(member):
+    for prefix in "abcd":
+        fill(member, f"small/{prefix}", 120, "v" * 12_000)
+    with socket.create_connection(("127.0.0.1", member.client_port), timeout=60) as client:
+        # It never opens its window of 64 KiB.
+        client.sendall(b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n" + frame(SETTINGS, 0, 0) + call(1, "KV/Range", PREFIX + field(3, 500)))
+        received = b""
+        while b"small/a00000" not in received:
+            received += client.recv(65536)
+        waiting, = re.findall(r"^engram_network_waiting_output_bytes (\S+)", member.http("GET", "/metrics")[2].decode(), re.MULTILINE)
+    assert float(waiting) < 2 << 20
