@@ -8,6 +8,7 @@
 #include <algorithm>
 #include <cctype>
 #include <cstdlib>
+#include <sstream>
 #include <utility>
 
 #include "base/check.h"
@@ -37,6 +38,8 @@ struct Target {
   std::string url;
   std::vector<std::string> connect_to;  // the real address, if `url` has a TLS server name
   bool loopback = false;
+  bool plain = false;  // http
+  std::string port;
 };
 
 absl::StatusOr<Target> TargetOf(const std::string& text, const std::string& server_name) {
@@ -58,10 +61,12 @@ absl::StatusOr<Target> TargetOf(const std::string& text, const std::string& serv
       .url = text,
       .loopback =
           host == "localhost" || host.ends_with(".localhost") || host == "[::1]" ||
-          (host.starts_with("127.") && host.find_first_not_of("0123456789.") == std::string::npos)};
+          (host.starts_with("127.") && host.find_first_not_of("0123456789.") == std::string::npos),
+      .plain = part(CURLUPART_SCHEME, 0) == "http",
+      .port = part(CURLUPART_PORT, CURLU_DEFAULT_PORT)};
   if (server_name.empty()) return target;
 
-  target.connect_to = {fmt::format("::{}:{}", host, part(CURLUPART_PORT, CURLU_DEFAULT_PORT))};
+  target.connect_to = {fmt::format("::{}:{}", host, target.port)};
   if (::curl_url_set(url.get(), CURLUPART_HOST, server_name.c_str(), 0) != CURLUE_OK) {
     return absl::InvalidArgumentError("the TLS server name is not a host name");
   }
@@ -102,6 +107,34 @@ const char* SystemBundle() {
   return nullptr;
 }
 
+std::string EitherVariable(const char* first, const char* second) {
+  for (const char* name : {first, second}) {
+    const char* value = std::getenv(name);
+    if (value != nullptr && *value != '\0') return value;
+  }
+  return "";
+}
+
+// The entries that hold for this port, as libcurl takes them: without a port or a leading `*`.
+std::string NoProxyFor(std::string list, const std::string& port) {
+  std::ranges::replace(list, ',', ' ');
+  std::istringstream entries(list);
+  std::string hosts;
+  for (std::string host; entries >> host;) {
+    if (host == "*") return host;
+    const size_t colon = host.rfind(':');
+    if (colon != std::string::npos && colon > 0 &&
+        (host.find(':') == colon || host[colon - 1] == ']')) {
+      if (host.substr(colon + 1) != port) continue;
+      host.resize(colon);
+    }
+    if (host.starts_with("*.")) host.erase(0, 1);
+    if (host.starts_with('[') && host.ends_with(']')) host = host.substr(1, host.size() - 2);
+    hosts += (hosts.empty() ? "" : ",") + host;
+  }
+  return hosts;
+}
+
 long TimeoutMs(base::Duration timeout) {
   // libcurl takes 0 for no limit.
   return std::max<long>(std::min(timeout, kTimeoutMax) / std::chrono::milliseconds(1), 1);
@@ -123,7 +156,7 @@ class Transfer {
     Set(CURLOPT_CONNECT_TO, connect_to.get());
     Set(CURLOPT_HTTPHEADER, headers.get());
     Set(CURLOPT_ERRORBUFFER, detail);
-    SetTransport(target.loopback);
+    SetTransport(target);
     SetTls(request_.tls);
     SetBodies();
     RETURN_IF_ERROR(failure_);
@@ -158,7 +191,7 @@ class Transfer {
     return value;
   }
 
-  void SetTransport(bool loopback) {
+  void SetTransport(const Target& target) {
     Set(CURLOPT_PROTOCOLS_STR, "http,https");
     Set(CURLOPT_PATH_AS_IS, 1L);
     Set(CURLOPT_HTTP_VERSION, static_cast<long>(CURL_HTTP_VERSION_1_1));
@@ -168,10 +201,15 @@ class Transfer {
     Set(CURLOPT_LOW_SPEED_LIMIT, 1L);
     Set(CURLOPT_LOW_SPEED_TIME,
         static_cast<long>(request_.stall_timeout / std::chrono::seconds(1)));
-    if (request_.proxy.has_value() || loopback) {
+    if (request_.proxy.has_value() || target.loopback) {
       Set(CURLOPT_PROXY, request_.proxy.value_or("").c_str());
       Set(CURLOPT_NOPROXY, "");
+      return;
     }
+    // libcurl ignores HTTP_PROXY, which a client could set for a CGI program. Go's tools use it.
+    const std::string proxy = target.plain ? EitherVariable("http_proxy", "HTTP_PROXY") : "";
+    if (!proxy.empty()) Set(CURLOPT_PROXY, proxy.c_str());
+    Set(CURLOPT_NOPROXY, NoProxyFor(EitherVariable("no_proxy", "NO_PROXY"), target.port).c_str());
   }
 
   void SetPem(CURLoption as_file, const std::string& file, CURLoption as_blob,

@@ -8,6 +8,7 @@
 
 #include "catalog/breaks.h"
 #include "commands.h"
+#include "ops/setup_records.h"
 #include "text/escape.h"
 
 namespace keeper {
@@ -71,6 +72,7 @@ int RunBackup(const Invocation& invocation) {
     return SnapshotText(result->taken) +
            (result->restorable ? StoredText(*session.cluster, result->taken.object) : "");
   });
+  if (result->outcome.ok()) ops::RecordSetup(session.context());
   return EndAndCopyAudit(session, Fail(result->outcome));
 }
 

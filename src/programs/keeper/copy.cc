@@ -5,6 +5,7 @@
 
 #include "base/status.h"
 #include "commands.h"
+#include "ops/setup_records.h"
 
 namespace keeper {
 namespace {
@@ -33,6 +34,7 @@ int RunCopy(const Invocation& invocation) {
   if (opened != kOk) return opened;
   const auto result = ops::Copy(session.context(), {.check = session.flags().Bool("check")});
   if (!result.ok()) return Fail(result.status());
+  ops::RecordSetup(session.context());
   Print(session, ops::ToJson(*result), [&] { return CopyText(*result); });
   return Fail(result->outcome);
 }

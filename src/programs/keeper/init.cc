@@ -68,19 +68,6 @@ std::string FilesText(const ops::InitResult& result) {
   return out + fmt::format("daemon         {}\n", text::Escape(result.daemon_path));
 }
 
-std::string StoreInUseText(const ops::InitResult& result) {
-  return fmt::format(
-      "\nWARNING: another keeper uses this store. With the keys of this one, each would reject the "
-      "other's backups,\nand no single recovery identity would open all of them. Instead, before "
-      "any backup:\n"
-      "  1. move {} away\n"
-      "  2. run the command that the first `init` printed; {}/join-command on that node has it\n"
-      "If no keeper has that file, run `init` again with --recipient for their recovery key and "
-      "--trusted-signer for\ntheir signer (`keys list` there prints both), and add the new signer "
-      "to their trusted_signers.\n",
-      text::Escape(base::DirName(result.config_path)), ops::kDefaultConfigDir);
-}
-
 std::string KitAdviceText(const ops::InitRequest& request, const ops::InitResult& result) {
   const std::string& identity = result.keys.recovery.path;
   const bool has_identity = !identity.empty() || !request.kit_identities.empty();
@@ -129,7 +116,6 @@ std::string StartText(const ops::InitResult& result, ops::Daemon daemon) {
 std::string NextStepsText(const ops::InitRequest& request, const ops::InitResult& result) {
   std::string out = FilesText(result);
   if (request.join.empty()) out += KitAdviceText(request, result);
-  if (result.stores_in_use) return out + StoreInUseText(result);
   if (request.join.empty()) out += JoinText(result.join);
   return out + StartText(result, request.daemon);
 }
@@ -138,15 +124,14 @@ absl::Status ContinueKit(const Invocation& invocation, base::Files& files,
                          ops::InitRequest* request) {
   const engramctl::FlagSet& flags = *invocation.flags;
   if (flags.String("kit").empty()) return absl::OkStatus();
+  RETURN_IF_ERROR(CheckOneKit(invocation));
   ASSIGN_OR_RETURN(const config::Kit kit, ops::ReadKit(files, flags.String("kit")));
   request->stores = StoresOfKit(invocation, kit);
   if (!Given(flags, "name")) request->cluster.name = kit.cluster;
   for (const std::string& signer : kit.signers) request->trusted_signers.push_back(signer);
   request->kit_identities = kit.identities;
-  for (const vault::Identity& identity : kit.identities) {
-    request->recipients.push_back(identity.recipient().ToString());
-  }
-  if (!request->recipients.empty()) return absl::OkStatus();
+  request->stores_of_kit = StoresOfFlags(invocation).empty();
+  if (!kit.identities.empty() || !request->recipients.empty()) return absl::OkStatus();
   return ops::Failure(kUsage, "the kit has no identity: give its public key with --recipient");
 }
 

@@ -19,6 +19,10 @@ constexpr FlagSpec kPruneFlags[] = {
     {.name = "clock-is-right",
      .type = FlagType::kBool,
      .help = "trust this machine's clock, although the daemon saw it jump ahead"},
+    {.name = "shorten",
+     .type = FlagType::kBool,
+     .help =
+         "use the configuration's retention from now on, although the stores record a longer one"},
 };
 
 int PrintDecision(const Session& session, const absl::StatusOr<ops::DecisionResult>& result) {
@@ -70,7 +74,8 @@ int RunPrune(const Invocation& invocation) {
   if (opened != kOk) return opened;
   const auto result =
       ops::Prune(session.context(), {.execute = session.flags().Bool("yes"),
-                                     .clock_is_right = session.flags().Bool("clock-is-right")});
+                                     .clock_is_right = session.flags().Bool("clock-is-right"),
+                                     .shorten = session.flags().Bool("shorten")});
   if (!result.ok()) return Fail(result.status());
   Print(session, ops::ToJson(*result), [&] { return PruneText(*result); });
   const int code = Fail(result->outcome);
@@ -95,7 +100,7 @@ Command AnnotateCommand() {
 }
 Command PruneCommand() {
   return {.name = "prune",
-          .usage = "[cluster] [--yes]",
+          .usage = "[cluster] [--shorten] [--yes]",
           .summary = "Show what retention would delete, and delete it",
           .flags = kPruneFlags,
           .run = RunPrune};

@@ -32,6 +32,9 @@ constexpr FlagSpec kRecoverFlags[] = {
     {.name = "ssh", .help = "the command that is given a destination and a command line to run"},
     {.name = "yes", .type = FlagType::kBool, .help = "carry out the plan without asking"},
     {.name = "check", .type = FlagType::kBool, .help = "only check the members and Kubernetes"},
+    {.name = "rehearsal",
+     .type = FlagType::kBool,
+     .help = "restore a copy on the spare hosts of --host, and leave the stores alone"},
     {.name = "history", .type = FlagType::kBool, .help = "list past recoveries and checks"},
     {.name = "timeout",
      .type = FlagType::kDuration,
@@ -167,9 +170,10 @@ int RunRecover(const Invocation& invocation) {
        .ssh = flags.String("ssh").empty() ? recover::kDefaultSsh : flags.String("ssh"),
        .timeout = flags.Duration("timeout"),
        .check_only = flags.Bool("check"),
+       .rehearsal = flags.Bool("rehearsal"),
        .confirm = [&](const std::string& plan) { return Confirm(session, plan); },
        .progress = [&](const std::string& line) { Tell(session, text::Escape(line) + "\n"); }});
-  if (absl::IsUnimplemented(result.status()))
+  if (absl::IsUnimplemented(result.status()) && !flags.Bool("rehearsal"))
     return PrintStepsInstead(session, result.status(), point);
   if (!result.ok()) return Fail(result.status());
   if (const auto& report = result->report; report.has_value() && report->Rpo().has_value()) {

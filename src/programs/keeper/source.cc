@@ -11,6 +11,7 @@
 #include "config/load.h"
 #include "ops/host.h"
 #include "ops/kit.h"
+#include "ops/setup_records.h"
 
 namespace keeper {
 namespace {
@@ -83,6 +84,7 @@ void AddStoreOf(config::Config more, config::Config* config) {
 }
 
 absl::Status LoadFromKit(const Invocation& invocation, Session* session) {
+  RETURN_IF_ERROR(CheckOneKit(invocation));
   const std::string path = KitPath(invocation);
   ASSIGN_OR_RETURN(const config::Kit kit, ops::ReadKit(session->env.files, path));
   ops::KitConfigRequest request{.stores = StoresOfKit(invocation, kit),
@@ -133,6 +135,29 @@ absl::Status LoadFromFile(const engramctl::FlagSet& flags, Session* session) {
   return absl::OkStatus();
 }
 
+absl::Status ApplySourceFlags(const Invocation& invocation, config::Config* config) {
+  const engramctl::FlagSet& flags = *invocation.flags;
+  if (std::vector<std::string> paths = AllValues(invocation, "identity"); !paths.empty()) {
+    // They replace a configuration's identity, but add to a kit's.
+    if (HasNoConfigFile(invocation) && !config->encryption.identity_file.empty()) {
+      paths.push_back(config->encryption.identity_file);
+    }
+    config->encryption.identity_file = paths.front();
+    config->encryption.more_identity_files.assign(paths.begin() + 1, paths.end());
+  }
+  for (const auto& [flag, list] : {std::pair("trusted-signer", &config->trusted_signers),
+                                   std::pair("revoked-signer", &config->revoked_signers)}) {
+    const auto signers = ops::ParseSigners(flags.List(flag));
+    if (!signers.ok()) return base::Annotate(signers.status(), fmt::format("--{}", flag));
+    list->insert(list->end(), signers->begin(), signers->end());
+  }
+  if (flags.Bool("include-deleted")) {
+    for (config::Store& store : config->stores) store.include_deleted = true;
+    Warn("deleted objects are read too; they last only as long as the bucket keeps old versions");
+  }
+  return absl::OkStatus();
+}
+
 }  // namespace
 
 void AddSourceFlags(Command* root) { AddFlagsBelow(root, ""); }
@@ -144,6 +169,11 @@ bool HasNoConfigFile(const Invocation& invocation) {
     return !flags.String(flag).empty() && (flags.Changed(flag) || !flags.Changed("config"));
   };
   return HasSourceFlags(flags) && (counts("store") || counts("kit"));
+}
+
+absl::Status CheckOneKit(const Invocation& invocation) {
+  if (AllValues(invocation, "kit").size() < 2) return absl::OkStatus();
+  return ops::Failure(kUsage, "give one --kit: run the command once for each");
 }
 
 std::string KitPath(const Invocation& invocation) {
@@ -159,30 +189,15 @@ absl::Status LoadSource(const Invocation& invocation, Session* session) {
     // Only a keeper's own state directory says when it last verified.
     for (config::Cluster& cluster : config.clusters) cluster.verify.every = base::Duration(0);
   }
+  if (HasSourceFlags(flags)) RETURN_IF_ERROR(ApplySourceFlags(invocation, &config));
+  if (!KitPath(invocation).empty() && StoresOfFlags(invocation).empty()) {
+    RETURN_IF_ERROR(
+        ops::FollowStores(session->env, flags.List(kStoreOption.name), session->messages, &config));
+  }
   const std::string_view verb = invocation.command->name;
   if (!session->words.empty() &&
       (HasSourceFlags(flags) || verb == "copy" || verb == "repair" || verb == "rewrap")) {
     ops::AddImportsNamed(session->words.front(), &config);
-  }
-  if (!HasSourceFlags(flags)) return absl::OkStatus();
-
-  if (std::vector<std::string> paths = AllValues(invocation, "identity"); !paths.empty()) {
-    // They replace a configuration's identity, but add to a kit's.
-    if (HasNoConfigFile(invocation) && !config.encryption.identity_file.empty()) {
-      paths.push_back(config.encryption.identity_file);
-    }
-    config.encryption.identity_file = paths.front();
-    config.encryption.more_identity_files.assign(paths.begin() + 1, paths.end());
-  }
-  for (const auto& [flag, list] : {std::pair("trusted-signer", &config.trusted_signers),
-                                   std::pair("revoked-signer", &config.revoked_signers)}) {
-    const auto signers = ops::ParseSigners(flags.List(flag));
-    if (!signers.ok()) return base::Annotate(signers.status(), fmt::format("--{}", flag));
-    list->insert(list->end(), signers->begin(), signers->end());
-  }
-  if (flags.Bool("include-deleted")) {
-    for (config::Store& store : config.stores) store.include_deleted = true;
-    Warn("deleted objects are read too; they last only as long as the bucket keeps old versions");
   }
   return absl::OkStatus();
 }

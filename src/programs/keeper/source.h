@@ -47,4 +47,7 @@ std::vector<ops::StoreLocation> StoresOfKit(const Invocation& invocation, const 
 // Endpoints and certificates, if the command has flags for them.
 config::ClusterFlags AccessOfFlags(const engramctl::FlagSet& flags);
 
+// Fails with kUsage if --kit is given twice.
+absl::Status CheckOneKit(const Invocation& invocation);
+
 }  // namespace keeper

@@ -103,7 +103,7 @@ def test_copies_older_than_every_snapshot_expire_and_stay_away(member, keeper):
     keeper.ok("backup")
     assert len(copies(keeper)) == 3
     keeper.configure(cluster_more=ONE_SNAPSHOT)
-    keeper.ok("prune", "--yes")
+    keeper.ok("prune", "--shorten", "--yes")
     keeper.ok("backup")
     assert len(copies(keeper)) == 1 and len(stored(keeper)) == 56
 

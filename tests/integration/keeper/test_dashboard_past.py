@@ -208,7 +208,7 @@ def test_a_drill_has_its_rpo_and_no_link_once_it_is_pruned(site):
         site.client.put("/a", "")
         keeper.ok("backup")
         keeper.ok("drill", "run", "--server", ENGRAM)
-    keeper.ok("prune", "--yes")
+    keeper.ok("prune", "--shorten", "--yes")
     keeper.start()
     site.show("drills")
     rows = site.page.get_by_role("group", name="Drills").locator("tbody tr")

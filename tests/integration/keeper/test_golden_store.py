@@ -112,7 +112,7 @@ def test_backups_go_on_and_a_prune_keeps_what_it_should(golden):
         golden.restores(point)
 
     keeper.configure(cluster_more="retention: {window: none, hourly: 1, daily: 0, weekly: 0, monthly: 0, keep_proven: 1}")
-    assert keeper.json("prune", "--yes", "--clock-is-right")
+    assert keeper.json("prune", "--shorten", "--yes", "--clock-is-right")
     golden.verifies()
     for point in (golden.points["pinned"], newest):
         golden.restores(point)

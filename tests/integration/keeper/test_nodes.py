@@ -15,7 +15,7 @@ import pytest
 from bucket_rig import isolated_environment
 from engram_testing import wait_for
 from fake_s3 import SECRET_KEY, FakeS3
-from rig import DAMAGED, KEEPER, KEY, OK, SHIFTED_CLOCK, UNREACHABLE, Keeper, Rig, Run, compare
+from rig import DAMAGED, KEEPER, KEY, OK, SHIFTED_CLOCK, UNREACHABLE, UNSAFE, Keeper, Rig, Run, compare
 
 
 @pytest.fixture
@@ -129,8 +129,8 @@ def test_without_kubeadm_the_keys_go_in_a_file(r: Rig) -> None:
 def test_a_plain_init_on_a_store_in_use_says_what_to_run_and_starts_nothing(r: Rig) -> None:
     first, second = Node(r, "first"), Node(r, "second")
     command = first.init("--store", r.folder / "shared", "-o", "json").json["join_command"]
-    printed = second.init("--store", r.folder / "shared", "--static-pod").out
-    assert "another keeper uses this store" in printed and "join-command" in printed and not second.pod.exists()
+    assert "join-command" in second.init("--store", r.folder / "shared", "--static-pod", code=UNSAFE).err and not second.pod.exists()
+    second.init("--store", r.folder / "other")
     (second.dir / "keeper.yaml").unlink()
     assert "holds other keys" in second.join(command, first, code=KEY).err
     shutil.rmtree(second.dir)

@@ -92,5 +92,5 @@ def test_the_old_release_deletes_nothing_beside_the_new_one_which_keeps_its_pin(
         old.run("repair")
     assert before <= set(new.objects())
 
-    assert new.json("prune", "--yes")
+    assert new.json("prune", "--shorten", "--yes")
     upgrade.verify_and_restore(new, [pinned, max(upgrade.states)])

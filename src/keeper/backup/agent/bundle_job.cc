@@ -26,6 +26,26 @@ constexpr base::Duration kLookAtFilesEvery = std::chrono::seconds(5);
 constexpr int kLookAtFilesFactor = 500;
 constexpr size_t kLackBytesMax = 512;
 
+// With its configuration, a rebuilt host needs the files that this names for the cluster, and no
+// other host has them. Not the keeper's keys, and not the right to delete.
+void AddKeeperFiles(const Context& context, std::vector<std::string>* paths) {
+  const config::Config& config = context.config;
+  const auto is_config = [](const std::string& path) { return path.ends_with("/keeper.yaml"); };
+  if (config.encryption.none() || std::ranges::none_of(*paths, is_config)) return;
+  const auto add = [&](const std::string& path) {
+    if (!path.empty() && base::Exists(context.env.files, path)) paths->push_back(path);
+  };
+  const auto add_secret = [&](const config::Secret& secret) {
+    if (secret.source == config::Secret::Source::kFile) add(secret.where);
+  };
+  for (const std::string& name : context.cluster.stores) {
+    const config::Store& store = *config.FindStore(name);
+    if (store.credentials.where != store.prune_credentials_file) add_secret(store.credentials);
+    add(store.ca_file);
+  }
+  add_secret(context.cluster.heartbeat_url);
+}
+
 absl::StatusOr<bundle::Taken> TakeHostFiles(const Context& context, bundle::Sink sink) {
   if (context.env.host != nullptr) return context.env.host->TakeFiles(sink);
   const auto was_removed = [](const std::string& path) {
@@ -35,6 +55,7 @@ absl::StatusOr<bundle::Taken> TakeHostFiles(const Context& context, bundle::Sink
   };
   ASSIGN_OR_RETURN(auto paths, bundle::PathsToBundle(context.cluster.bundle.paths));
   if (paths.size() > 1) std::erase_if(paths, was_removed);
+  AddKeeperFiles(context, &paths);
   return bundle::Take(paths, sink);
 }
 

@@ -14,6 +14,7 @@
 #include "maintenance/prune.h"
 #include "repository/audit.h"
 #include "repository/repository.h"
+#include "repository/setup_records.h"
 #include "text/format.h"
 
 namespace agent {
@@ -97,8 +98,9 @@ absl::StatusOr<RetentionRun> RetentionJob::Prune() {
   const std::vector<repository::OpenedStore>& stores = repository.stores();
   const maintenance::StoreClocks clocks = maintenance::AskClocks(env, stores);
   if (clocks.Agree()) clock_watch_.Confirm();
+  ASSIGN_OR_RETURN(const config::Retention retention, repository::RetentionInForce(repository));
   const catalog::RetentionPlan plan = maintenance::PlanPruning(
-      now, clocks, clock_watch_.state(), cluster.retention, stores, repository.catalog());
+      now, clocks, clock_watch_.state(), retention, stores, repository.catalog());
   if (!plan.stopped.empty()) {
     recheck_after_ = std::min(std::max(2 * recheck_after_, kFirstRecheck), cluster.retention.every);
     const maintenance::FreedRoom freed = maintenance::FreeRoom(

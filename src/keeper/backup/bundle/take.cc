@@ -17,6 +17,7 @@
 #include "bundle/accounts.h"
 #include "bundle/descriptor.h"
 #include "bundle/static_pods.h"
+#include "text/host_folders.h"
 
 namespace bundle {
 namespace {
@@ -132,9 +133,11 @@ absl::Status Walk::Add(const std::string& path, const struct stat& info, Entry e
 absl::Status Walk::AddFile(const std::string& path) {
   std::string content;
   struct stat before {};
+  std::string source = text::kHostFolders + path;
+  if (::lstat(source.c_str(), &before) != 0 || !S_ISREG(before.st_mode)) source = path;
   for (int attempt = 1;; ++attempt) {
     // Not blocking: what was a file a moment ago may be a pipe by now.
-    const Descriptor file(::open(path.c_str(), O_RDONLY | O_NOFOLLOW | O_CLOEXEC | O_NONBLOCK));
+    const Descriptor file(::open(source.c_str(), O_RDONLY | O_NOFOLLOW | O_CLOEXEC | O_NONBLOCK));
     if (!file.open() || ::fstat(file.get(), &before) != 0) {
       Refuse(path, "cannot be read: " + SystemText(errno));
       return absl::OkStatus();
@@ -155,10 +158,13 @@ absl::Status Walk::AddFile(const std::string& path) {
     // The name is looked at again too: renaming over it is how files are replaced.
     struct stat after {};
     struct stat by_name {};
-    if (::fstat(file.get(), &after) == 0 && ::lstat(path.c_str(), &by_name) == 0 &&
+    if (::fstat(file.get(), &after) == 0 && ::lstat(source.c_str(), &by_name) == 0 &&
         SameState(before, after) && SameState(before, by_name) &&
         content.size() == static_cast<uint64_t>(before.st_size)) {
-      break;
+      // Only a mount gives a name to a file that has none.
+      if (by_name.st_nlink > 0) break;
+      Refuse(path, "was replaced on the host, and is mounted by itself: restart the keeper's pod");
+      return absl::OkStatus();
     }
     if (attempt < limits_.tries) continue;
     taken_.changed.push_back({.path = path, .what = "changed while it was read"});

@@ -152,6 +152,8 @@ void CheckBucket(repository::Environment env, const config::Store& store,
             fmt::format("a request takes {} ms",
                         std::chrono::ceil<std::chrono::milliseconds>(probed->round_trip).count()));
   checks.Ok(what, RequestsText(policy));
+  if (const std::string billing = config::BillingWarning(store); !billing.empty())
+    checks.Warning(what, billing);
   if (!probed->overwrites) {
     checks.Warning(
         what,

@@ -1,6 +1,7 @@
 #include "ops/init.h"
 
 #include <fmt/format.h>
+#include <fmt/ranges.h>
 
 #include <algorithm>
 #include <chrono>
@@ -11,12 +12,15 @@
 #include "config/deployment.h"
 #include "config/load.h"
 #include "ledger/store_id.h"
+#include "ops/backups.h"
 #include "ops/error.h"
 #include "ops/first_config.h"
 #include "ops/host.h"
 #include "ops/join.h"
 #include "ops/kit.h"
+#include "ops/setup_records.h"
 #include "repository/repository.h"
+#include "repository/setup_records.h"
 #include "repository/store_contents.h"
 #include "stores/mount_point.h"
 #include "stores/s3_credentials.h"
@@ -47,6 +51,82 @@ std::string DaemonPath(Daemon daemon, const std::string& root) {
   return root + (daemon == Daemon::kStaticPod
                      ? "/etc/kubernetes/manifests/engram-keeper.yaml"
                      : "/etc/systemd/system/engram-keeper.service.d/init.conf");
+}
+
+// Those of the newest trusted backup; none if there is none. They are only ever used to leave a
+// recipient out, so whoever can write to a store cannot add one.
+absl::StatusOr<std::vector<std::string>> RecipientsInUse(repository::Environment env,
+                                                         const config::Config& config) {
+  ASSIGN_OR_RETURN(const Backups backups, Backups::Open(env, config, config.clusters.front()));
+  const catalog::Object* newest = nullptr;
+  for (const catalog::Object& object : backups.inventory().objects) {
+    if (object.pruned || object.recipients->empty()) continue;
+    if (newest == nullptr || newest->last_seen.to < object.last_seen.to) newest = &object;
+  }
+  return newest == nullptr ? std::vector<std::string>() : *newest->recipients;
+}
+
+// A kit keeps a replaced identity for the old backups, above the one that has replaced it. The kit
+// and the stores must agree, since either may be an old copy.
+absl::StatusOr<std::vector<std::string>> RecipientsOfKit(repository::Environment env,
+                                                         const InitRequest& request,
+                                                         const config::Config& config) {
+  std::vector<std::string> all;
+  all.reserve(request.kit_identities.size());
+  for (const vault::Identity& identity : request.kit_identities)
+    all.push_back(identity.recipient().ToString());
+  // The checks report a store that cannot be read; a new folder does not exist yet.
+  const auto in_use = RecipientsInUse(env, config).value_or(std::vector<std::string>());
+  if (in_use.empty() && all.size() == 1) return all;
+  const auto is_replaced = [&](const std::string& one) {
+    return std::ranges::count(in_use, one) == 0;
+  };
+  if (!is_replaced(all.back())) {
+    std::erase_if(all, is_replaced);
+    return all;
+  }
+  return Failure(
+      kKey,
+      fmt::format("the newest backup does not show that the kit's last identity is in use, so "
+                  "it may have been replaced: use the newest kit, or give --recipient with the "
+                  "public key for new backups (the kit has {})",
+                  fmt::join(all, ", ")));
+}
+
+absl::Status ContinueKit(repository::Environment env, config::Config config, InitRequest* request) {
+  config.clusters.front().stores.clear();
+  for (const config::Store& store : config.stores)
+    config.clusters.front().stores.push_back(store.name);
+  if (request->stores_of_kit) {
+    config::Config followed = config;
+    Messages unshown;
+    RETURN_IF_ERROR(FollowStores(env, request->stores.front().options, unshown, &followed));
+    if (followed.stores.size() > config.stores.size()) {
+      return Failure(kUsage,
+                     fmt::format("the keepers also wrote to {}, which the kit lacks: give "
+                                 "--store for each store to use",
+                                 config::PortableLocation(followed.stores.back()).location));
+    }
+  }
+  if (request->kit_identities.empty()) return absl::OkStatus();
+  const auto of_kit = RecipientsOfKit(env, *request, config);
+  if (!of_kit.ok()) return request->recipients.empty() ? of_kit.status() : absl::OkStatus();
+  request->recipients.insert(request->recipients.end(), of_kit->begin(), of_kit->end());
+  return absl::OkStatus();
+}
+
+// A saved join command, and what an earlier `init` left, may have identities that were replaced.
+absl::Status CheckNoneReplaced(repository::Environment env, const config::Config& config) {
+  ASSIGN_OR_RETURN(const std::vector<std::string> in_use, RecipientsInUse(env, config));
+  const auto is_in_use = [&](const std::string& one) {
+    return std::ranges::count(in_use, one) > 0;
+  };
+  const std::vector<std::string>& own = config.encryption.recipients;
+  if (in_use.empty() || std::any_of(own.begin() + 1, own.end(), is_in_use)) return absl::OkStatus();
+  return Failure(kKey, fmt::format("the newest backup is not encrypted to {}, so that identity may "
+                                   "have been replaced: give --recipient with the one in use, or "
+                                   "copy the folder of a keeper that runs",
+                                   own.back()));
 }
 
 // Completes `first` with the keys.
@@ -142,27 +222,56 @@ absl::StatusOr<bool> StoreIsInUse(repository::Environment env, const config::Con
              .ok();
 }
 
-void CheckOtherKeepers(repository::Environment env, const InitRequest& request,
-                       const config::Config& config, InitResult* result) {
+// Whether the keepers that use the store have this one's signing key, or one that it trusts.
+absl::StatusOr<bool> IsUsedByOwnKeepers(const Backups& unloaded,
+                                        const repository::OpenedStore& store) {
+  ASSIGN_OR_RETURN(const Backups backups, unloaded.Read({.only_store = store.name}));
+  if (!backups.inventory().objects.empty()) return true;
+  return repository::HasRetentionOf(backups, *store.store, backups.keys().trusted);
+}
+
+// kUnsafe for a name that is taken; the other faults are checks.
+absl::Status CheckOtherKeepers(repository::Environment env, const InitRequest& request,
+                               const config::Config& config, CheckResult& checks) {
   const config::Cluster& cluster = config.clusters.front();
+  const Backups backups = Backups::Of(env, config, cluster);
   bool any_in_use = false;
-  for (const repository::OpenedStore& store :
-       repository::Repository::Of(env, config, cluster).Connect()) {
+  for (const repository::OpenedStore& store : backups.Connect()) {
     const std::string what = "store " + store.name;
     const absl::StatusOr<bool> in_use = StoreIsInUse(env, config, store);
-    if (!in_use.ok()) return result->checks.Failed(what, base::Message(in_use.status()));
-    any_in_use = any_in_use || *in_use;
-    if (!*in_use || !request.join.empty()) continue;
-    result->stores_in_use = request.trusted_signers.empty();
-    result->checks.Warning(
-        what, fmt::format("it is in use for `{}` already. If that is this cluster, its keepers "
-                          "need a recipient in common and each other's signers, which --join "
-                          "gives them; if not, choose another --name",
-                          cluster.name));
+    if (!in_use.ok()) checks.Failed(what, base::Message(in_use.status()));
+    if (!in_use.value_or(false)) continue;
+    any_in_use = true;
+    if (!request.join.empty()) continue;
+    if (!request.trusted_signers.empty()) {
+      checks.Warning(what, fmt::format("it is in use for `{}` already: keepers that still run need "
+                                       "this one's signer, and a recipient in common",
+                                       cluster.name));
+      continue;
+    }
+    ASSIGN_OR_RETURN(const bool own, IsUsedByOwnKeepers(backups, store));
+    if (own) continue;
+    return Failure(
+        kUnsafe,
+        fmt::format("a keeper with other keys uses the name `{}` in {}. For another cluster, give "
+                    "another --name. For the same one, run the command in that keeper's file "
+                    "join-command, or give --kit if no keeper is left",
+                    cluster.name,
+                    config::PortableLocation(*config.FindStore(store.name)).location));
   }
-  if (request.join.empty() || any_in_use) return;
-  result->checks.Warning(
-      "stores", "no other keeper uses any of them; if one is meant to be shared, mount it");
+  if (!request.join.empty() && !any_in_use && checks.outcome().ok()) {
+    checks.Warning("stores",
+                   "no other keeper uses any of them; if one is meant to be shared, mount it");
+  }
+  return absl::OkStatus();
+}
+
+// They would stand in the way of --join.
+absl::Status RemoveNewKeys(base::Files& files, const FirstKeys& keys) {
+  for (const KeyFile* key : {&keys.identity, &keys.recovery, &keys.signing}) {
+    if (key->is_new) RETURN_IF_ERROR(files.Remove(key->path));
+  }
+  return absl::OkStatus();
 }
 
 void CheckDrillPrograms(const FirstConfig& first, CheckResult& checks) {
@@ -192,6 +301,8 @@ void ClaimStores(repository::Environment env, const config::Config& config, bool
     }
     if (!claimed.ok()) checks.Warning("store " + store.name, base::Message(claimed));
   }
+  const absl::Status recorded = repository::RecordRetention(Backups::Of(env, config, cluster));
+  if (!recorded.ok()) checks.Warning("retention", base::Message(recorded));
 }
 
 absl::Status CopyApiServer(base::Files& files, const FirstConfig& first) {
@@ -214,7 +325,7 @@ std::string HostCaBundle(const std::string& root) {
 absl::Status WriteDaemonFile(repository::Environment env, const InitRequest& request,
                              const FirstConfig& first, const config::Config& config,
                              InitResult* result) {
-  if (request.daemon == Daemon::kByHand || result->stores_in_use) return absl::OkStatus();
+  if (request.daemon == Daemon::kByHand) return absl::OkStatus();
   result->daemon_path = DaemonPath(request.daemon, first.root);
   if (request.daemon == Daemon::kUnit) {
     RETURN_IF_ERROR(
@@ -257,7 +368,7 @@ absl::Status WriteFirstKit(repository::Environment env, const InitRequest& reque
 
 }  // namespace
 
-absl::StatusOr<InitResult> Init(repository::Environment env, const InitRequest& request) {
+absl::StatusOr<InitResult> Init(repository::Environment env, InitRequest request) {
   const std::string dir = AbsolutePath(request.dir);
   InitResult result{.config_path = base::JoinPath(dir, "keeper.yaml")};
   const std::string& path = result.config_path;
@@ -268,7 +379,7 @@ absl::StatusOr<InitResult> Init(repository::Environment env, const InitRequest& 
                     "as after `kubeadm reset`, move that file away; the keys are kept",
                     path));
   }
-  if (!request.join.empty() && request.recipients.empty()) {
+  if (!request.join.empty() && request.recipients.empty() && request.kit_identities.empty()) {
     return Failure(kUsage, "--join needs --recipient: run the whole command that `init` printed");
   }
   auto first = MakeFirstConfig(env, request, dir);
@@ -282,6 +393,7 @@ absl::StatusOr<InitResult> Init(repository::Environment env, const InitRequest& 
     bundled.push_back(path);
     if (request.daemon == Daemon::kUnit) bundled.push_back(DaemonPath(request.daemon, first->root));
   }
+  RETURN_IF_ERROR(ContinueKit(env, first->config, &request));
   const auto keys = AddKeys(env, request, dir, &*first);
   if (!keys.ok()) return WithExit(kKey, keys.status());
   result.keys = *keys;
@@ -331,7 +443,15 @@ absl::StatusOr<InitResult> Init(repository::Environment env, const InitRequest& 
         "Secrets are encrypted, and this host has no API server: run the join command on a control "
         "plane node too, with --host-root /, or no backup has their keys");
   }
-  if (result.checks.outcome().ok()) CheckOtherKeepers(env, request, config, &result);
+  if (result.checks.outcome().ok()) {
+    absl::Status fits = CheckOtherKeepers(env, request, config, result.checks);
+    const bool reuses_recipients =
+        request.recipients.empty() && request.trusted_signers.empty() && !keys->recovery.is_new;
+    if (fits.ok() && (reuses_recipients || !request.join.empty()))
+      fits = CheckNoneReplaced(env, config);
+    if (!fits.ok()) RETURN_IF_ERROR(WithExit(kKey, RemoveNewKeys(env.files, *keys)));
+    RETURN_IF_ERROR(fits);
+  }
   if (!result.checks.outcome().ok()) {
     result.outcome = Failure(
         kUnreachable,

@@ -28,8 +28,9 @@ struct InitRequest {
   config::ClusterFlags cluster;
   std::vector<std::string> trusted_signers;
   std::vector<std::string> recipients;          // for recovery; empty: a recovery identity is made
-  std::vector<vault::Identity> kit_identities;  // of `recipients`, for the new recovery kit
-  std::string join;  // a token or a file with another keeper's keys, or empty
+  std::vector<vault::Identity> kit_identities;  // those still in use become recipients
+  bool stores_of_kit = false;  // `stores` were not given, and so may be out of date
+  std::string join;            // a token or a file with another keeper's keys, or empty
   // The directory that contains a kubeadm host's /etc/kubernetes. Not set: "/", which is read only
   // if `cluster` has no endpoints, because they may be those of another cluster than this host's.
   std::optional<std::string> host_root;
@@ -48,13 +49,12 @@ struct InitResult {
   FirstKeys keys;
   std::string kit_path;  // empty on a node that joins
   JoinCommand join;
-  bool stores_in_use = false;  // by a keeper whose keys this one neither shares nor trusts
-  std::string daemon_path;     // of the static pod or drop-in, if one was written
-  std::string image;           // of that static pod
+  std::string daemon_path;  // of the static pod or drop-in, if one was written
+  std::string image;        // of that static pod
   absl::Status outcome;  // kUnreachable if a check failed; the keys stay, the file is not written
 };
-// Fails with kUnsafe if the file exists.
-absl::StatusOr<InitResult> Init(repository::Environment env, const InitRequest& request);
+// Fails with kUnsafe if the file exists, or keepers with other keys use the name in a store.
+absl::StatusOr<InitResult> Init(repository::Environment env, InitRequest request);
 nlohmann::json ToJson(const InitResult& result);
 
 }  // namespace ops

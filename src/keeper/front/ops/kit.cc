@@ -3,6 +3,7 @@
 #include <fmt/format.h>
 
 #include <algorithm>
+#include <filesystem>
 
 #include "base/status.h"
 #include "ops/first_start.h"
@@ -43,6 +44,10 @@ absl::StatusOr<std::string> RenewKit(const Context& context,
   } else {
     // A --store may name a copy, to which the keepers do not write.
     ASSIGN_OR_RETURN(kit, ReadKit(context.env.files, context.kit));
+    const std::vector<config::Store>& followed = context.config.stores;
+    const bool has_store_flag = std::ranges::count(context.source_flags, "--store") > 0;
+    for (size_t i = kit.stores.size(); !has_store_flag && i < followed.size(); ++i)
+      kit.stores.push_back(config::PortableLocation(followed[i]));
   }
   kit.signers = new_signers;
   for (const vault::VerifyingKey& key : keys.trusted) {
@@ -50,8 +55,11 @@ absl::StatusOr<std::string> RenewKit(const Context& context,
   }
   const std::string& beside =
       context.kit.empty() ? context.config.encryption.identity_file : context.kit;
-  return WriteKit(context.env,
-                  beside.empty() ? AbsolutePath(".") : base::DirName(AbsolutePath(beside)), kit);
+  std::error_code error;
+  const bool has_folder = std::filesystem::is_regular_file(beside, error) &&
+                          !beside.starts_with("/dev/fd/") && beside != "/dev/stdin";
+  return WriteKit(context.env, has_folder ? base::DirName(AbsolutePath(beside)) : AbsolutePath("."),
+                  kit);
 }
 
 }  // namespace ops

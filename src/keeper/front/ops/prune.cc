@@ -9,8 +9,10 @@
 #include "maintenance/prune.h"
 #include "maintenance/repair.h"
 #include "ops/backups.h"
+#include "ops/setup_records.h"
 #include "ops/status.h"
 #include "repository/audit_copies.h"
+#include "repository/setup_records.h"
 #include "text/escape.h"
 #include "text/format.h"
 
@@ -70,9 +72,12 @@ absl::StatusOr<PruneResult> Prune(const Context& context, const PruneRequest& re
       SavedState(context.env, context.config, context.cluster).clock;
   const catalog::Time now = context.env.clock.Wall();
   const maintenance::StoreClocks clocks = maintenance::AskClocks(context.env, backups.stores());
+  ASSIGN_OR_RETURN(const config::Retention longest, repository::RetentionInForce(backups));
+  const bool shortens = request.shorten && longest != context.cluster.retention;
+  if (!request.shorten) TellOfLongerRetention(context, longest);
   const catalog::RetentionPlan plan =
-      maintenance::PlanPruning(now, clocks, clock, context.cluster.retention, backups.stores(),
-                               backups.catalog(), request.clock_is_right);
+      maintenance::PlanPruning(now, clocks, clock, shortens ? context.cluster.retention : longest,
+                               backups.stores(), backups.catalog(), request.clock_is_right);
   if (!plan.stopped.empty()) {
     return Stopped(context, plan.stopped,
                    request.execute
@@ -86,6 +91,8 @@ absl::StatusOr<PruneResult> Prune(const Context& context, const PruneRequest& re
         {.name = deletion.name, .stored_bytes = deletion.stored_bytes, .why = deletion.why});
   }
   if (request.execute) result.outcome = ExecutePruning(context, backups, plan, &result);
+  // Last, since a full store takes the record only now.
+  if (request.execute && shortens) result.outcome.Update(repository::ShortenRetention(backups));
   return result;
 }
 

@@ -15,6 +15,7 @@ namespace ops {
 struct PruneRequest {
   bool execute = false;         // false: only plan
   bool clock_is_right = false;  // although the daemon saw it jump ahead
+  bool shorten = false;         // to the configuration's retention, if the stores have a longer one
 };
 struct PruneResult {
   struct Deletion {

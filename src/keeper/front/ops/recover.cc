@@ -10,6 +10,7 @@
 #include <tuple>
 
 #include "agent/ended_timelines.h"
+#include "agent/verdict.h"
 #include "base/status.h"
 #include "maintenance/scratch.h"
 #include "ops/backups.h"
@@ -22,6 +23,7 @@
 #include "repository/audit.h"
 #include "repository/recoveries.h"
 #include "repository/store_setup.h"
+#include "restore/loss.h"
 #include "restore/members.h"
 #include "restore/owner.h"
 #include "text/format.h"
@@ -34,6 +36,8 @@ constexpr base::Duration kSettleWithin = std::chrono::seconds(20);
 // After a longer wait for the answer, the hosts are looked at again.
 constexpr base::Duration kPlanFreshFor = std::chrono::seconds(1);
 constexpr size_t kRecoveriesShown = 100;
+constexpr base::Duration kKeeperReportsWithin = agent::kHeartbeatEvery + std::chrono::seconds(15);
+constexpr base::Duration kAskStoresEvery = std::chrono::seconds(3);
 
 absl::Status RecoveryFailure(const absl::Status& status) {
   if (absl::IsAlreadyExists(status) || absl::IsAborted(status) ||
@@ -77,6 +81,10 @@ class RecoveryRun {
           fmt::format("the backups cannot be read: {}", base::Message(backups_.status())));
     }
     seen_.known = *std::move(known);
+    if (const auto timeline = catalog::Timeline::Parse(seen_.known.timeline)) {
+      confirmed_at_start_ =
+          restore::LastConfirmed(backups_->inventory(), *timeline).value_or(catalog::Time(0));
+    }
     RETURN_IF_ERROR(request_.check_only ? Check(began) : Recover(began));
     return std::move(result_);
   }
@@ -105,7 +113,8 @@ class RecoveryRun {
     recover::Request request{.placement = request_.placement,
                              .now = began,
                              .token = restore::NewToken(clock_, context_.env.random),
-                             .keys = NewKeeperKeys(context_, backups_.ok() ? &*backups_ : nullptr)};
+                             .keys = NewKeeperKeys(context_, backups_.ok() ? &*backups_ : nullptr),
+                             .rehearsal = request_.rehearsal};
     if (const std::optional<PointRequest>& point = request_.point) {
       request.to = point->at + (point->timeline.empty() ? "" : " of " + point->timeline);
     }
@@ -178,6 +187,37 @@ class RecoveryRun {
     context_.messages.Warn(
         fmt::format("the backups have an alarm, so the members may lack data: {}; see `{}`",
                     alarm->why, ReadingCommand(context_, "status")));
+  }
+
+  // No host may be able to reach a cluster that lives on, but its keepers still tell the stores.
+  // One that was archiving a moment ago gets the time to do so again.
+  absl::Status CheckOldClusterIsSilent(catalog::Time began) const {
+    const recover::Plan& plan = result_.plan;
+    const auto old = catalog::Timeline::Parse(plan.journal.replaces);
+    if (request_.rehearsal || !plan.LeavesAllHosts() || !backups_.ok() || !old.has_value())
+      return absl::OkStatus();
+    const auto watched = backups_->inventory().watched.find(*old);
+    base::Duration left{0};
+    if (watched != backups_->inventory().watched.end() && watched->second.first > 0)
+      left = std::min(kKeeperReportsWithin,
+                      watched->second.second + kKeeperReportsWithin - clock_.Wall());
+    if (left > base::Duration(0)) {
+      request_.progress(fmt::format("      waiting {} for word from the old cluster's keepers",
+                                    text::SpanText(left)));
+    }
+    for (const base::Duration end = clock_.Monotonic() + left;;) {
+      const bool is_last = clock_.Monotonic() >= end;
+      ASSIGN_OR_RETURN(const ledger::Catalog now, backups_->Load());
+      const auto confirmed = restore::LastConfirmed(now.inventory, *old);
+      if (confirmed.has_value() && *confirmed > std::max(began, confirmed_at_start_)) {
+        return absl::AlreadyExistsError(fmt::format(
+            "a keeper saw the old cluster at {}, so it still runs (split-brain risk), and no new "
+            "keeper was started: stop it, or wipe these hosts and add --rehearsal",
+            text::TimeText(*confirmed)));
+      }
+      if (is_last) return absl::OkStatus();
+      std::this_thread::sleep_for(std::min(kAskStoresEvery, end - clock_.Monotonic()));
+    }
   }
 
   // Each keeper is told, since each may have a store of its own.
@@ -262,7 +302,12 @@ class RecoveryRun {
     }
     const auto executed = recover::Execute(
         fleet_, seen_, point ? point->Reader() : recover::StoreReader(), request_.progress,
-        [this] { EndTimelines(); }, &plan);
+        [this, began] {
+          RETURN_IF_ERROR(CheckOldClusterIsSilent(began));
+          EndTimelines();
+          return absl::OkStatus();
+        },
+        &plan);
     if (absl::IsAborted(executed.status()) && !is_last) return executed.status();
     if (!executed.ok()) {
       return Failure(ExitOf(RecoveryFailure(executed.status())),
@@ -325,6 +370,10 @@ class RecoveryRun {
 
   // By this machine if it can sign, else by a keeper.
   void Record(const recover::Report& report) const {
+    const auto is_spare = [](const auto& host) {
+      return host.second.journal.has_value() && host.second.journal->rehearsal;
+    };
+    if (request_.rehearsal || std::ranges::any_of(seen_.hosts, is_spare)) return;
     const std::string name = recover::ReportName(report);
     const nlohmann::json json = recover::ReportJson(report);
     absl::Status recorded = repository::RecordRecovery(
@@ -350,7 +399,8 @@ class RecoveryRun {
   absl::StatusOr<Backups> backups_;
   recover::Fleet fleet_;
   recover::Observations seen_;
-  std::set<std::string> started_;  // the hosts whose stopped members this run has started
+  std::set<std::string> started_;        // the hosts whose stopped members this run has started
+  catalog::Time confirmed_at_start_{0};  // by a keeper's clock, which may be ahead of this one
   RecoverResult result_;
 };
 

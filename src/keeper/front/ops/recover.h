@@ -22,6 +22,7 @@ struct RecoverRequest {
   std::string ssh;
   base::Duration timeout{0};  // of each wait
   bool check_only = false;
+  bool rehearsal = false;  // on spare hosts, without keepers; nothing is written to the stores
   bool plan_only = false;  // locks no host, and does not call `confirm`
   // Is shown the plan, and says whether to carry it out.
   std::function<bool(const std::string& plan)> confirm;

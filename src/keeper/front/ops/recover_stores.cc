@@ -54,6 +54,17 @@ bool OnlyWipedOnesFollow(const catalog::Inventory& inventory, const recover::Kno
          });
 }
 
+// Whether members run a history that does not continue the backups, and no member has other data.
+bool GivesUpAnotherHistory(const recover::Observations& seen, const recover::Plan& plan) {
+  const recover::Roster roster = recover::RosterOf(seen, {});
+  const auto runs_another = [&](const recover::Member& member) {
+    const std::optional<recover::Response>& response = seen.hosts.at(member.destination).response;
+    return response.has_value() && !roster.Counts(seen.known, *response);
+  };
+  return std::ranges::any_of(plan.members, runs_another) &&
+         std::ranges::none_of(plan.members, &recover::Member::may_be_newest);
+}
+
 // A survivor has what the cluster served until it failed, suspect or not. To restore that ends the
 // alarm, so it takes --to latest.
 absl::Status PassAlarmForSurvivor(const catalog::Inventory& inventory, PointRequest* request,
@@ -157,15 +168,23 @@ std::vector<std::string> LastLiveNodes(const Context& context, const Backups& ba
   return {names.begin(), names.end()};
 }
 
-std::string BucketCredentials(const Context& context, const config::Store& store) {
+// Of the one profile in use. Temporary credentials would soon fail a keeper, and are not its own.
+std::optional<std::string> BucketCredentials(const Context& context, const config::Store& store) {
+  absl::StatusOr<stores::S3Credentials> credentials =
+      stores::MakeS3Credentials(stores::EnvironmentVariable("AWS_ACCESS_KEY_ID"),
+                                stores::EnvironmentVariable("AWS_SECRET_ACCESS_KEY"),
+                                stores::EnvironmentVariable("AWS_SESSION_TOKEN"));
   if (store.credentials.given()) {
     const auto text = repository::ReadSecretOf(context.env, store.credentials);
-    return text.ok() ? std::string(text->view()) + "\n" : "";
+    if (!text.ok()) return std::nullopt;
+    credentials = stores::ParseS3Credentials(text->view(), store.profile);
+  } else if (!store.profile.empty() || store.role != config::Store::Role::kNone) {
+    return std::nullopt;
   }
-  const std::string id = stores::EnvironmentVariable("AWS_ACCESS_KEY_ID");
-  if (id.empty() || !stores::EnvironmentVariable("AWS_SESSION_TOKEN").empty()) return "";
-  return fmt::format("aws_access_key_id = {}\naws_secret_access_key = {}\n", id,
-                     stores::EnvironmentVariable("AWS_SECRET_ACCESS_KEY"));
+  if (!credentials.ok() || !credentials->session_token.empty() || credentials->expires.has_value())
+    return std::nullopt;
+  return fmt::format("aws_access_key_id = {}\naws_secret_access_key = {}\n",
+                     credentials->access_key, credentials->secret_key.view());
 }
 
 }  // namespace
@@ -241,9 +260,9 @@ recover::KeeperKeys NewKeeperKeys(const Context& context, const Backups* backups
     keys.trusted_signers.push_back(key.ToString());
   }
   for (const config::Store& store : context.config.stores) {
-    if (store.type != config::Store::Type::kS3 || !keys.bucket.empty()) continue;
-    keys.bucket = store.bucket;
-    keys.bucket_credentials = BucketCredentials(context, store);
+    if (store.type != config::Store::Type::kS3) continue;
+    if (const auto lines = BucketCredentials(context, store))
+      keys.bucket_credentials.try_emplace(store.bucket, *lines);
   }
   return keys;
 }
@@ -270,6 +289,13 @@ absl::Status RecoveryPoint::Choose(PointRequest request, recover::Plan* plan) {
     request.timeline = seen_.known.timeline;
     context_.messages.Note(fmt::format(
         "using timeline {}: the later ones are of members that were wiped", request.timeline));
+  } else if (time == nullptr && request.timeline.empty() && !journal.to.empty() &&
+             !seen_.known.timelines.empty() &&
+             seen_.known.timelines.back().Name() != seen_.known.timeline &&
+             GivesUpAnotherHistory(seen_, *plan)) {
+    request.timeline = seen_.known.timeline;
+    context_.messages.Note(
+        fmt::format("using timeline {}: nobody has accepted the later ones", request.timeline));
   }
   if (!rolls_back_ && request.timeline.empty() && !seen_.known.contested) {
     RETURN_IF_ERROR(PassAlarmForSurvivor(inventory, &request, plan));

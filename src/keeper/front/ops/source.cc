@@ -54,6 +54,12 @@ absl::StatusOr<config::Store> ParseStore(repository::Environment env, const Stor
     names_ca = names_ca || key == "ca_file=";
   }
   if (location.find("://") == std::string::npos) {
+    // As for scp and rclone, a colon before the first slash means another machine.
+    if (location.find(':') < location.find('/') || location.starts_with("\\\\")) {
+      return absl::InvalidArgumentError(
+          "--store takes a directory or s3://BUCKET/PREFIX: mount another host's folder first, and "
+          "begin a local name that has a colon with ./");
+    }
     return config::StoreAt(AbsolutePath(location), options, {});
   }
   // `init` writes these into the configuration, since the daemon has another environment.

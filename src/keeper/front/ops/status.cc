@@ -10,6 +10,7 @@
 #include "base/time_text.h"
 #include "ops/command_target.h"
 #include "ops/point.h"
+#include "ops/setup_records.h"
 
 namespace ops {
 namespace {
@@ -88,7 +89,9 @@ agent::StateFile SavedState(repository::Environment env, const config::Config& c
 absl::StatusOr<StatusResult> Status(const Context& context) {
   const base::Duration began = context.env.clock.Monotonic();
   ASSIGN_OR_RETURN(const Backups backups, OpenBackups(context, Purpose::kInspect));
-  return Status(context, backups, context.env.clock.Monotonic() - began);
+  const base::Duration read_in = context.env.clock.Monotonic() - began;
+  TellOfLongerRetention(context, backups);
+  return Status(context, backups, read_in);
 }
 
 StatusResult Status(const Context& context, const Backups& backups, base::Duration read_in) {

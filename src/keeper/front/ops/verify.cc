@@ -20,6 +20,7 @@
 #include "ops/copy.h"
 #include "ops/put_back.h"
 #include "repository/notes.h"
+#include "repository/side_records.h"
 #include "stores/s3_errors.h"
 
 namespace ops {
@@ -72,6 +73,14 @@ std::vector<ledger::Finding> Irreparable(const Backups& backups,
     }
     for (const std::string& store : bad->second) {
       auto loss = ledger::Finding::LostCopy(store, object.name);
+      if (!ledger::IsAcknowledged(backups.catalog(), loss)) lost.push_back(std::move(loss));
+    }
+  }
+  // No log records what lies beside the cluster's folder. `repair` replaces it if it can.
+  for (const auto& [name, stores] : bad_in) {
+    if (!name.starts_with(backups.cluster().name + "=")) continue;
+    for (const std::string& store : stores) {
+      auto loss = ledger::Finding::LostCopy(store, name);
       if (!ledger::IsAcknowledged(backups.catalog(), loss)) lost.push_back(std::move(loss));
     }
   }
@@ -160,7 +169,7 @@ absl::StatusOr<VerifyResult> Verify(const Context& context, const VerifyRequest&
   std::vector<ledger::ReadableStore> reachable = backups.readable();
   std::erase_if(reachable,
                 [&](const auto& store) { return result.unreachable.contains(store.name); });
-  const maintenance::VerifyResult found =
+  maintenance::VerifyResult found =
       maintenance::Verify(context.env.clock, context.env.random, backups.catalog(), reachable,
                           backups.keys().identities,
                           {.percent = static_cast<int>(request.percent),
@@ -169,6 +178,10 @@ absl::StatusOr<VerifyResult> Verify(const Context& context, const VerifyRequest&
                           [&](uint64_t done, uint64_t total) {
                             if (request.on_progress) request.on_progress(done, total);
                           });
+  if (request.percent == 100 || request.acknowledge) {
+    for (repository::BadCopy& copy : repository::CheckSideRecords(backups, reachable))
+      found.bad.push_back(std::move(copy));
+  }
   RecordVerified(context, reachable, found);
   if (request.acknowledge) RETURN_IF_ERROR(AcknowledgeLosses(context, found, &backups));
 

@@ -28,6 +28,7 @@
 #include "service/deletion_alarm.h"
 #include "service/index_job.h"
 #include "service/recovery_job.h"
+#include "service/setup_job.h"
 
 namespace service {
 namespace {
@@ -134,6 +135,7 @@ absl::Status Run(repository::Environment env, const config::Config& config, Opti
       (*created)->AddJob(*std::move(job));
     }
     (*created)->AddJob(RecoveryJob(env, config, cluster));
+    (*created)->AddJob(SetupJob(env, config, cluster, stopping));
     if (cluster.heartbeat_url.given()) (*created)->AddJob(DeadManJob(**created, stopping));
     agents.push_back(*std::move(created));
   }

@@ -104,6 +104,20 @@ absl::StatusOr<std::string> MergeRules(const std::string& config, const std::str
   return DocumentText(document, config);
 }
 
+std::set<std::string> KeysOfRules(const EncryptionRules& rules) {
+  std::set<std::string> keys;
+  for (const EncryptionRule& rule : rules) {
+    for (const json& provider : rule.providers) {
+      if (provider.contains("kms")) keys.insert("kms " + kube::TextAt(provider, "kms.name"));
+      for (const std::string type : {"aescbc", "aesgcm", "secretbox"}) {
+        for (const json& key : kube::ListAt(provider, type + ".keys"))
+          keys.insert(type + " " + kube::TextAt(key, "name") + " " + kube::TextAt(key, "secret"));
+      }
+    }
+  }
+  return keys;
+}
+
 }  // namespace
 
 absl::StatusOr<std::string> WithProvidersOf(const std::string& config, const std::string& earlier) {
@@ -112,6 +126,12 @@ absl::StatusOr<std::string> WithProvidersOf(const std::string& config, const std
 
 absl::StatusOr<std::string> WithPlainTextOf(const std::string& config, const std::string& earlier) {
   return MergeRules(config, earlier, [](const json& one) { return one.contains("identity"); });
+}
+
+bool HasKeysOf(const std::string& config, const std::string& other) {
+  const auto ours = RulesOf(config), theirs = RulesOf(other);
+  return !ours.ok() || !theirs.ok() ||
+         std::ranges::includes(KeysOfRules(*ours), KeysOfRules(*theirs));
 }
 
 }  // namespace recover

@@ -16,4 +16,8 @@ absl::StatusOr<std::string> WithProvidersOf(const std::string& config, const std
 // With `identity` wherever `earlier`, which may be empty, allowed values in plain text.
 absl::StatusOr<std::string> WithPlainTextOf(const std::string& config, const std::string& earlier);
 
+// Whether `config` has every key and KMS provider of `other`, for whichever resources. True if
+// either is no such configuration.
+bool HasKeysOf(const std::string& config, const std::string& other);
+
 }  // namespace recover

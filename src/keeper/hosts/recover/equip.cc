@@ -186,17 +186,37 @@ std::string ListenOf(const Host& host, const Member& member, const Bundle* bundl
   return WithAddresses(config->listen, {{address, HostOf(member.seat.peer_urls)}});
 }
 
+// BundleFor() may give another member's.
+const Bundle* OwnBundle(const Known& known, const Seat& seat) {
+  const auto own = std::ranges::find_if(known.bundles, [&](const Bundle& bundle) {
+    const restore::MemberPlan& member = bundle.setup.member;
+    return SameUrls(member.peer_urls, seat.peer_urls) || member.name == seat.name ||
+           std::ranges::count(seat.former_names, member.name) > 0;
+  });
+  return own == known.bundles.end() ? nullptr : &*own;
+}
+
 // A host that still has its keeper's keys goes before a bundle, which has none.
 absl::Status InstallKeeper(const Observations& seen, const Request& request, const Bundle* bundle,
                            Member* member, Plan* plan) {
   const Setup& setup = member->setup;
   if (member->files.contains(setup.keeper_config)) return absl::OkStatus();
+  const auto has_config = [&](const Bundle* one) {
+    return one != nullptr && KeeperConfigOf(one->files, setup).has_value();
+  };
+  const Bundle* const own = OwnBundle(seen.known, member->seat);
   const FileSet* source = nullptr;
-  if (bundle != nullptr && bundle->files.contains(setup.keeper_config)) source = &bundle->files;
+  for (const Bundle& newest : seen.known.bundles) {
+    if (source == nullptr && has_config(&newest) && (has_config(own) || has_config(bundle)))
+      source = &newest.files;
+  }
+  bool from_kept_host = false;
   for (const Member& other : plan->members) {
     const FileSet& files = seen.hosts.at(other.destination).files;
     const bool had_keeper = source != nullptr || setup.keeper != Service::kUnknown;
-    if (had_keeper && !SignerOf(files, setup).empty()) source = &files;
+    if (!had_keeper || from_kept_host || SignerOf(files, setup).empty()) continue;
+    source = &files;
+    from_kept_host = other.treatment == Treatment::kKeep;
   }
   if (source == nullptr) {
     if (setup.keeper == Service::kUnknown) return absl::OkStatus();
@@ -207,11 +227,15 @@ absl::Status InstallKeeper(const Observations& seen, const Request& request, con
     member->setup.keeper = Service::kUnknown;
     return absl::OkStatus();
   }
-  const std::string listen = ListenOf(seen.hosts.at(member->destination), *member, bundle, *source);
+  const std::string listen = ListenOf(seen.hosts.at(member->destination), *member,
+                                      has_config(own) ? own : bundle, *source);
   ASSIGN_OR_RETURN(
       const KeeperFiles made,
-      KeeperFilesFrom(*source, setup, MovedAddresses(plan->members), listen, request.keys));
+      KeeperFilesFrom({.own = has_config(own) ? &own->files : nullptr, .current = *source}, setup,
+                      MovedAddresses(plan->members), listen, request.keys));
   for (const Put& put : made.install) Install(put, member);
+  for (const std::string& warning : made.warnings)
+    plan->warnings.push_back(member->seat.name + ": " + warning);
   for (const std::string& path : made.lacking) {
     if (member->files.contains(path)) continue;
     plan->warnings.push_back(fmt::format(
@@ -242,22 +266,54 @@ void UpdateEndpoints(const Plan& plan, Member* member) {
     Rewrite(path, after, member);
 }
 
-// The others may have rotated the encryption key since this host's last bundle.
-void TakeNewerKeys(const Known& known, const Bundle& bundle, FileSet* files) {
-  const auto path_of = [](const Bundle& one) {
-    return one.setup.api_server.value_or(ApiServer()).encryption_config;
-  };
-  const std::string path = path_of(bundle);
-  for (const Bundle& other : known.bundles) {
-    if (other.taken <= bundle.taken || !files->contains(path) || path_of(other).empty()) continue;
-    const std::string own = ContentOf(*files, path), newer = ContentOf(other.files, path_of(other));
-    if (WithProvidersOf(own, newer).value_or(own) == own) continue;
-    // It writes as the others do, who may have dropped its old key.
-    File& file = files->at(path);
-    file.content = WithProvidersOf(newer, own).value_or(newer);
-    if (!std::exchange(file.link, "").empty()) file.mode = 0600;
-    return;
+std::string EncryptionConfigOf(const FileSet& files, const Setup& setup) {
+  return ContentOf(files, setup.api_server.value_or(ApiServer()).encryption_config);
+}
+
+// The encryption configurations of other hosts that may be newer than this member's, newest first:
+// those of members that serve, those that were changed since their bundles, and later bundles.
+std::vector<std::string> NewerEncryptionConfigs(const Observations& seen, const Plan& plan,
+                                                const Member& member, const Bundle* bundle) {
+  std::vector<std::string> serving, others;
+  for (const Member& other : plan.members) {
+    const Host& host = seen.hosts.at(other.destination);
+    const std::string live = EncryptionConfigOf(host.files, OwnSetup(host, other.seat));
+    if (&other == &member || live.empty()) continue;
+    const Bundle* const bundled = OwnBundle(seen.known, other.seat);
+    if (other.treatment == Treatment::kKeep || (host.response && host.response->quorum)) {
+      serving.push_back(live);
+    } else if (bundled == nullptr || EncryptionConfigOf(bundled->files, bundled->setup) != live) {
+      others.push_back(live);
+    }
   }
+  if (!serving.empty()) return serving;
+  for (const Bundle& other : seen.known.bundles) {
+    if (bundle != nullptr && other.taken > bundle->taken)
+      others.push_back(EncryptionConfigOf(other.files, other.setup));
+  }
+  std::erase(others, "");
+  return others;
+}
+
+// The others may have rotated the encryption key while this host was away. It then writes as they
+// do, since they may have dropped its old key. A host that has kept its file and lacks no key may
+// be ahead of them, and is left alone.
+void TakeNewerKeys(const Observations& seen, const Bundle* bundle, Member* member, Plan* plan) {
+  const std::string path = member->setup.api_server.value_or(ApiServer()).encryption_config;
+  if (!member->files.contains(path)) return;
+  const std::string own = ContentOf(member->files, path);
+  const bool kept = seen.hosts.at(member->destination).files.contains(path);
+  std::string merged = own;
+  for (const std::string& newer : NewerEncryptionConfigs(seen, *plan, *member, bundle)) {
+    if (newer == merged || ((kept || merged != own) && HasKeysOf(merged, newer))) continue;
+    merged = merged == own ? WithProvidersOf(newer, own).value_or(kept ? own : newer)
+                           : WithProvidersOf(merged, newer).value_or(merged);
+  }
+  if (merged == own) return;
+  std::erase_if(member->install, [&](const Put& put) { return put.path == path; });
+  Rewrite(path, merged, member);
+  plan->warnings.push_back(
+      fmt::format("{}: {} gets the keys that the other hosts use", member->seat.name, path));
 }
 
 Move MoveOf(const Observations& seen, const Bundle& bundle, const Member& member, const Plan& plan,
@@ -282,6 +338,17 @@ Move MoveOf(const Observations& seen, const Bundle& bundle, const Member& member
     take_port(from.client_urls, listed->client_urls);
   }
   return move;
+}
+
+void LeaveOutKeeper(Member* member) {
+  Setup& setup = member->setup;
+  std::erase_if(member->install, [&](const Put& put) {
+    const bool goes = RunningPath(put.path) == setup.keeper_manifest || put.path == kKeeperDropIn;
+    if (goes) member->files.erase(put.path);
+    return goes;
+  });
+  setup.keeper = Service::kUnknown;
+  setup.keeper_manifest.clear();
 }
 
 absl::Status EquipMember(const Observations& seen, const Request& request, Member* member,
@@ -309,7 +376,10 @@ absl::Status EquipMember(const Observations& seen, const Request& request, Membe
                                ": its kubelet does not get the old machine's providerID; set its "
                                "own, unless the cloud controller does");
     }
-    TakeNewerKeys(seen.known, *bundle, &files);
+    // They are InstallKeeper's to give, or to withhold.
+    if (const auto config = KeeperConfigOf(files, bundle->setup)) {
+      for (const std::string& path : OwnSecretFilesOf(*config)) files.erase(path);
+    }
     InstallMissing(files, bare, member);
   }
 
@@ -334,6 +404,7 @@ absl::Status EquipMember(const Observations& seen, const Request& request, Membe
     if (member->node.empty()) member->node = config::LowerCase(host.hostname);
   }
   UpdateEndpoints(*plan, member);
+  if (untouched && request.rehearsal) LeaveOutKeeper(member);
   if (untouched) return absl::OkStatus();
 
   if (setup.kubelet && bare && !member->files.contains(kKubeletConfig)) {
@@ -348,7 +419,12 @@ absl::Status EquipMember(const Observations& seen, const Request& request, Membe
         seat.name, copy, base::BaseName(copy)));
   }
   RETURN_IF_ERROR(TurnOffForceNewCluster(member, plan));
-  RETURN_IF_ERROR(InstallKeeper(seen, request, bundle, member, plan));
+  TakeNewerKeys(seen, bundle, member, plan);
+  if (request.rehearsal) {
+    LeaveOutKeeper(member);
+  } else {
+    RETURN_IF_ERROR(InstallKeeper(seen, request, bundle, member, plan));
+  }
   RETURN_IF_ERROR(RenewCertificates(request.now, member, plan));
   // A host that has its member's definition has the rest as well, also after a kill.
   std::stable_partition(member->install.begin(), member->install.end(), [&](const Put& put) {

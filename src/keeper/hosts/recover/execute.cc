@@ -94,13 +94,14 @@ class Executor {
            const Progress& progress, Plan* plan)
       : fleet_(fleet), seen_(seen), stores_(stores), progress_(progress), plan_(*plan) {}
 
-  absl::StatusOr<Executed> Run(absl::FunctionRef<void()> on_serving) {
+  absl::StatusOr<Executed> Run(absl::FunctionRef<absl::Status()> before_keepers) {
     RETURN_IF_ERROR(FinishEarlierCommit());
     RETURN_IF_ERROR(RecordJournal(fleet_, plan_));
-    bool serving = false;
+    bool called = false;
     for (size_t i = 0; i < plan_.steps.size(); ++i) {
       const Step& step = plan_.steps[i];
-      if (step.kind >= Step::Kind::kStartApiServers && !std::exchange(serving, true)) on_serving();
+      if (step.kind > Step::Kind::kStartApiServers && !std::exchange(called, true))
+        RETURN_IF_ERROR(before_keepers());
       const std::string title = StepTitle(step.kind);
       Say(fmt::format("[{}/{}] {}", i + 1, plan_.steps.size() + 1, title));
       began_ = fleet_.clock().Monotonic();
@@ -112,7 +113,7 @@ class Executor {
         executed_.waited_for_services += took;
       }
     }
-    if (!serving) on_serving();
+    if (!called) RETURN_IF_ERROR(before_keepers());
     // Checks that fail or are given up must not make a loss in a month a part of this recovery.
     if (executed_.keepers.ok()) {
       plan_.journal.closes = fleet_.clock().Wall() + kSameRequestWithin;
@@ -473,8 +474,8 @@ absl::Status Preflight(const Fleet& fleet, const Plan& plan, uint64_t db_bytes) 
 
 absl::StatusOr<Executed> Execute(const Fleet& fleet, const Observations& seen,
                                  const StoreReader& stores, const Progress& progress,
-                                 absl::FunctionRef<void()> on_serving, Plan* plan) {
-  return Executor(fleet, seen, stores, progress, plan).Run(on_serving);
+                                 absl::FunctionRef<absl::Status()> before_keepers, Plan* plan) {
+  return Executor(fleet, seen, stores, progress, plan).Run(before_keepers);
 }
 
 absl::Status Finish(const Fleet& fleet, Plan* plan) {

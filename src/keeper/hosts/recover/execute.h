@@ -47,10 +47,11 @@ struct Executed {
 };
 // Keeps `plan->journal` as the hosts have it. After an error the same command can be run again.
 // Aborted if a member that it started has other data than the cluster: decide anew.
-// Calls `on_serving` once the members are whole, before any keeper is started.
+// Calls `before_keepers` once the cluster serves, before any keeper is started; its error ends the
+// run.
 absl::StatusOr<Executed> Execute(const Fleet& fleet, const Observations& seen,
                                  const StoreReader& stores, const Progress& progress,
-                                 absl::FunctionRef<void()> on_serving, Plan* plan);
+                                 absl::FunctionRef<absl::Status()> before_keepers, Plan* plan);
 
 // Tells the hosts that nothing is left to finish.
 absl::Status Finish(const Fleet& fleet, Plan* plan);

@@ -12,32 +12,44 @@
 namespace recover {
 namespace {
 
+absl::Status CopyDataFolder(const Remote& remote, base::Files& files, const std::string& from,
+                            const std::string& into, bool with_db = true) {
+  RETURN_IF_ERROR(base::MakeDirectories(files, into, 0700));
+  ASSIGN_OR_RETURN(const std::string listing, remote.Run(ListDataScript(from)));
+  std::istringstream lines(listing);
+  for (std::string name, rest; lines >> name && std::getline(lines, rest);) {
+    if (name == "db" && !with_db) continue;
+    const Transfer download{.output_file = base::JoinPath(into, base::BaseName(name)),
+                            .timeout = kCopyTimeout};
+    RETURN_IF_ERROR(remote.Run("cat " + Quote(base::JoinPath(from, name)), download).status());
+  }
+  return absl::OkStatus();
+}
+
+member::DataPaths DataPathsOf(const Setup& setup) {
+  return member::PathsOf({.data_dir = setup.member.data_dir, .wal_dir = setup.member.wal_dir});
+}
+
 // The db goes first, so that it is not ahead of the WAL.
 absl::Status CopyMemberFiles(const Remote& remote, const Setup& setup,
                              const member::MemberOptions& to) {
-  const member::DataPaths own =
-      member::PathsOf({.data_dir = setup.member.data_dir, .wal_dir = setup.member.wal_dir});
-  const member::DataPaths copy = member::PathsOf(to);
-  const auto copy_folder = [&](const std::string& from, const std::string& into) -> absl::Status {
-    RETURN_IF_ERROR(base::MakeDirectories(*to.files, into, 0700));
-    ASSIGN_OR_RETURN(const std::string listing, remote.Run(ListDataScript(from)));
-    std::istringstream lines(listing);
-    for (std::string name, rest; lines >> name && std::getline(lines, rest);) {
-      const Transfer download{.output_file = base::JoinPath(into, base::BaseName(name)),
-                              .timeout = kCopyTimeout};
-      RETURN_IF_ERROR(remote.Run("cat " + Quote(base::JoinPath(from, name)), download).status());
-    }
-    return absl::OkStatus();
-  };
+  const member::DataPaths own = DataPathsOf(setup), copy = member::PathsOf(to);
   ASSIGN_OR_RETURN(const std::string before, remote.Run(ListDataScript(own.wal_dir)));
-  RETURN_IF_ERROR(copy_folder(own.member_dir, copy.member_dir));
-  RETURN_IF_ERROR(copy_folder(own.snap_dir, copy.snap_dir));
-  RETURN_IF_ERROR(copy_folder(own.wal_dir, copy.wal_dir));
+  RETURN_IF_ERROR(CopyDataFolder(remote, *to.files, own.member_dir, copy.member_dir));
+  RETURN_IF_ERROR(CopyDataFolder(remote, *to.files, own.snap_dir, copy.snap_dir));
+  RETURN_IF_ERROR(CopyDataFolder(remote, *to.files, own.wal_dir, copy.wal_dir));
   ASSIGN_OR_RETURN(const std::string after, remote.Run(ListDataScript(own.wal_dir)));
   return before == after ? absl::OkStatus() : absl::AbortedError("its server is writing to them");
 }
 
 }  // namespace
+
+absl::Status CopyLog(const Remote& remote, const Setup& setup, const member::MemberOptions& to) {
+  const member::DataPaths own = DataPathsOf(setup), copy = member::PathsOf(to);
+  RETURN_IF_ERROR(
+      CopyDataFolder(remote, *to.files, own.snap_dir, copy.snap_dir, /*with_db=*/false));
+  return CopyDataFolder(remote, *to.files, own.wal_dir, copy.wal_dir);
+}
 
 std::vector<absl::Status> InspectLogs(const Fleet& fleet, const Placement& placement,
                                       Observations* seen) {

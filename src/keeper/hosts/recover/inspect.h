@@ -6,6 +6,7 @@
 #include <vector>
 
 #include "absl/status/status.h"
+#include "member/options.h"
 #include "recover/fleet.h"
 
 namespace recover {
@@ -14,5 +15,9 @@ namespace recover {
 // that it is started. Returns why, for each member that could not be judged.
 std::vector<absl::Status> InspectLogs(const Fleet& fleet, const Placement& placement,
                                       Observations* seen);
+
+// Copies a stopped member's WAL, and the snapshots that it has received, into `to`'s data
+// directory.
+absl::Status CopyLog(const Remote& remote, const Setup& setup, const member::MemberOptions& to);
 
 }  // namespace recover

@@ -51,6 +51,7 @@ void JournalFields(J& journal, Field field) {
   field("lost", journal.lost);
   field("set_aside", journal.set_aside);
   field("nodes", journal.nodes);
+  field("rehearsal", journal.rehearsal);
 }
 
 template <typename T>
@@ -75,6 +76,9 @@ bool Load(const json& stored, T* value) {
   if constexpr (std::is_same_v<T, std::string>) {
     if (stored.is_string()) *value = stored.get<std::string>();
     return stored.is_string();
+  } else if constexpr (std::is_same_v<T, bool>) {
+    if (stored.is_boolean()) *value = stored.get<bool>();
+    return stored.is_boolean();
   } else if constexpr (std::is_same_v<T, Seat>) {
     bool whole = true;
     SeatFields(*value, [&](const char* name, auto& field) {
@@ -125,7 +129,7 @@ absl::StatusOr<Journal> ParseJournal(std::string_view text) {
   JournalFields(journal, [&](const char* name, auto& value) {
     const std::string_view key = name;
     const bool optional = key == "closes" || key == "outvoted" || key == "vacant" ||
-                          key == "set_aside" || key == "nodes";
+                          key == "set_aside" || key == "nodes" || key == "rehearsal";
     if (optional && !stored.contains(name)) return;
     if (fault.empty() && !(stored.contains(name) && Load(stored[name], &value))) fault = name;
   });

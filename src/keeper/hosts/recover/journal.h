@@ -50,6 +50,9 @@ struct Journal {
   catalog::Time closes{0};   // not 0: only the checks are left, and from then on it is done
   std::string replaces;      // the timeline that the stores had last
 
+  // A copy on spare hosts, while the cluster goes on: it has no keepers, and no store hears of it.
+  bool rehearsal = false;
+
   // Of the old cluster until a restore is committed, then of the new one.
   uint64_t cluster_id = 0;
   std::vector<uint64_t> member_ids;

@@ -4,9 +4,12 @@
 
 #include <algorithm>
 #include <nlohmann/json.hpp>
+#include <set>
+#include <tuple>
 
 #include "base/files.h"
 #include "base/status.h"
+#include "config/kit.h"
 #include "config/load.h"
 #include "text/escape.h"
 #include "vault/signing.h"
@@ -42,9 +45,85 @@ std::vector<std::string> SecretFilesOf(const config::Config& config) {
   }
   for (const config::Cluster& cluster : config.clusters) {
     if (cluster.user.has_value()) add(cluster.user->password);
+    add(cluster.heartbeat_url);
   }
   std::erase(paths, "");
   return paths;
+}
+
+// A host that had no identity gets none.
+absl::StatusOr<std::string> WithKeysOf(const std::string& text, const config::Config& own,
+                                       config::Config current) {
+  if (own.encryption.identity_file.empty()) current.encryption.identity_file.clear();
+  if (current.encryption.none()) current.encryption = own.encryption;
+  const auto keys = [](const config::Config& one) {
+    return std::tie(one.encryption, one.signing_key_file, one.trusted_signers, one.revoked_signers);
+  };
+  if (keys(own) == keys(current)) return text;
+  ASSIGN_OR_RETURN(nlohmann::json document, ParseDocument(text));
+  if (!current.encryption.none())
+    document["encryption"] = {{"recipients", current.encryption.recipients}};
+  if (!current.encryption.identity_file.empty())
+    document["encryption"]["identity_file"] = current.encryption.identity_file;
+  document["signing_key_file"] = current.signing_key_file;
+  document["trusted_signers"] = current.trusted_signers;
+  document["revoked_signers"] = current.revoked_signers;
+  return DocumentText(document, text);
+}
+
+// Two keepers that call one URL hide each other's silence.
+absl::StatusOr<std::string> WithoutHeartbeats(const std::string& text,
+                                              const config::Config& config) {
+  const auto calls = [](const config::Cluster& one) { return one.heartbeat_url.given(); };
+  if (std::ranges::none_of(config.clusters, calls)) return text;
+  ASSIGN_OR_RETURN(nlohmann::json document, ParseDocument(text));
+  for (nlohmann::json& cluster : document["clusters"]) {
+    if (!cluster.is_object()) continue;
+    for (auto field = cluster.begin(); field != cluster.end();)
+      field = field.key().starts_with("heartbeat") ? cluster.erase(field) : std::next(field);
+  }
+  return DocumentText(document, text);
+}
+
+bool HasSameStore(const config::Config& config, const config::Store& store) {
+  return std::ranges::any_of(config.stores, [&](const config::Store& one) {
+    return std::tie(one.path, one.endpoint, one.bucket, one.prefix) ==
+           std::tie(store.path, store.endpoint, store.bucket, store.prefix);
+  });
+}
+
+// The files of `theirs` that a host with `own` must not get: they mean something else there.
+std::set<std::string> UnsharedFiles(const config::Config& own, const config::Config& theirs) {
+  std::set<std::string> paths = OwnSecretFilesOf(own);
+  paths.merge(OwnSecretFilesOf(theirs));
+  for (const config::Store& store : own.stores) {
+    if (!HasSameStore(theirs, store)) continue;
+    paths.erase(store.credentials.where);
+    paths.erase(store.prune_credentials_file);
+  }
+  if (own.encryption.identity_file.empty()) paths.insert(theirs.encryption.identity_file);
+  return paths;
+}
+
+void AddOperatorsCredentials(const config::Config& config, const KeeperKeys& keys, FileSet* files,
+                             KeeperFiles* made) {
+  std::map<std::string, std::map<std::string, std::string>> profiles;  // by file, then by name
+  for (const config::Store& store : config.stores) {
+    const auto given = keys.bucket_credentials.find(store.bucket);
+    if (store.credentials.source != config::Secret::Source::kFile ||
+        given == keys.bucket_credentials.end() || files->contains(store.credentials.where)) {
+      continue;
+    }
+    profiles[store.credentials.where][store.profile.empty() ? "default" : store.profile] =
+        given->second;
+    made->warnings.push_back(
+        fmt::format("its keeper gets the access key with which this command reads bucket {}, in {}",
+                    store.bucket, store.credentials.where));
+  }
+  for (const auto& [path, of_file] : profiles) {
+    for (const auto& [name, lines] : of_file)
+      (*files)[path].content += fmt::format("[{}]\n{}", name, lines);
+  }
 }
 
 }  // namespace
@@ -60,6 +139,14 @@ std::string KeeperCommand(const Setup& setup, const std::string& verb, const std
                      usual ? "" : " --config " + text::ShellQuote(setup.keeper_config));
 }
 
+std::set<std::string> OwnSecretFilesOf(const config::Config& config) {
+  std::set<std::string> paths;
+  for (const config::Cluster& cluster : config.clusters) paths.insert(cluster.heartbeat_url.where);
+  for (const config::Store& store : config.stores)
+    paths.insert({store.credentials.where, store.prune_credentials_file});
+  return paths;
+}
+
 std::string SignerOf(const FileSet& files, const Setup& setup) {
   const std::optional<config::Config> config = KeeperConfigOf(files, setup);
   const auto key =
@@ -67,19 +154,49 @@ std::string SignerOf(const FileSet& files, const Setup& setup) {
   return key.ok() ? key->verifying_key().ToString() : "";
 }
 
-absl::StatusOr<KeeperFiles> KeeperFilesFrom(const FileSet& source, const Setup& setup,
+absl::StatusOr<KeeperFiles> KeeperFilesFrom(const KeeperSources& sources, const Setup& setup,
                                             const Renames& addresses, const std::string& listen,
                                             const KeeperKeys& keys) {
-  std::string text = WithAddresses(ContentOf(source, setup.keeper_config), addresses);
-  ASSIGN_OR_RETURN(const config::Loaded loaded, config::Parse(text, setup.keeper_config));
+  const std::string& config_path = setup.keeper_config;
+  const std::string folder = base::DirName(config_path);
+  const std::string theirs = WithAddresses(ContentOf(sources.current, config_path), addresses);
+  ASSIGN_OR_RETURN(const config::Loaded current, config::Parse(theirs, config_path));
+  KeeperFiles made{.install = {{.path = folder, .file = {.folder = true, .mode = 0700}}}};
+  std::string text;
+  if (sources.own != nullptr) {
+    text = WithAddresses(ContentOf(*sources.own, config_path), addresses);
+    ASSIGN_OR_RETURN(const config::Loaded own, config::Parse(text, config_path));
+    ASSIGN_OR_RETURN(text, WithKeysOf(text, own.config, current.config));
+  } else {
+    ASSIGN_OR_RETURN(text, WithoutHeartbeats(theirs, current.config));
+    made.warnings.push_back(fmt::format("no bundle has its own {}, so it gets another host's{}",
+                                        config_path,
+                                        text == theirs ? "" : ", without the heartbeat URL"));
+  }
+  ASSIGN_OR_RETURN(const config::Loaded loaded, config::Parse(text, config_path));
   const config::Config& config = loaded.config;
   text = WithAddresses(text, {{config.listen, listen}});
-  const std::string folder = base::DirName(setup.keeper_config);
+  for (const config::Store& store : current.config.stores) {
+    if (HasSameStore(config, store)) continue;
+    made.warnings.push_back(fmt::format("its {} lacks the store {}, which another keeper has",
+                                        config_path, config::PortableLocation(store).location));
+  }
 
   FileSet files;
-  for (const auto& [path, file] : source) {
-    const bool beside = base::DirName(path) == folder && path != setup.keeper_config;
-    if (beside && !base::BaseName(path).starts_with("recovery-")) files[path] = file;
+  const std::set<std::string> secrets = OwnSecretFilesOf(config);
+  const std::set<std::string> unshared = UnsharedFiles(config, current.config);
+  for (const auto& [path, file] : sources.current) {
+    const bool beside = base::DirName(path) == folder && path != config_path;
+    const bool shared = beside || secrets.contains(path);
+    if (shared && !base::BaseName(path).starts_with("recovery-") && !unshared.contains(path))
+      files[path] = file;
+  }
+  for (const std::string& path : SecretFilesOf(config)) {
+    const std::string content = sources.own != nullptr ? ContentOf(*sources.own, path) : "";
+    if (content.empty()) continue;
+    const auto own = sources.own->find(path);
+    const bool is_file = own != sources.own->end() && own->second.link.empty();
+    files[path] = is_file ? own->second : File{.content = content};
   }
   if (!files.contains(config.signing_key_file)) {
     ASSIGN_OR_RETURN(text, ConfigWithNewKeys(text, config, keys));
@@ -88,14 +205,8 @@ absl::StatusOr<KeeperFiles> KeeperFilesFrom(const FileSet& source, const Setup& 
       files[config.encryption.identity_file] = {.content = keys.identity};
     }
   }
-  for (const config::Store& store : config.stores) {
-    if (store.credentials.source == config::Secret::Source::kFile && store.bucket == keys.bucket &&
-        !keys.bucket_credentials.empty()) {
-      files.try_emplace(store.credentials.where, File{.content = keys.bucket_credentials});
-    }
-  }
+  AddOperatorsCredentials(config, keys, &files, &made);
 
-  KeeperFiles made{.install = {{.path = folder, .file = {.folder = true, .mode = 0700}}}};
   for (const auto& [path, file] : files) made.install.push_back({path, file, /*replace=*/true});
   made.install.push_back({setup.keeper_config, {.content = text}, /*replace=*/true});
   made.lacking = SecretFilesOf(config);

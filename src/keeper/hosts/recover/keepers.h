@@ -2,7 +2,9 @@
 // Pure functions, thread-safe.
 #pragma once
 
+#include <map>
 #include <optional>
+#include <set>
 #include <string>
 #include <vector>
 
@@ -18,7 +20,8 @@ struct KeeperKeys {
   std::string identity, recipient;  // the text of a new key file, and its public key
   std::string signing_key;
   std::vector<std::string> trusted_signers;  // of the backups so far
-  std::string bucket, bucket_credentials;    // the operator's; may be empty
+  // The operator's access key and its secret as lines of a profile, by bucket.
+  std::map<std::string, std::string> bucket_credentials;
 };
 
 // Nothing if the files have none that parses.
@@ -26,13 +29,22 @@ std::optional<config::Config> KeeperConfigOf(const FileSet& files, const Setup& 
 // The public line of the signing key among the files; empty if there is none.
 std::string SignerOf(const FileSet& files, const Setup& setup);
 
+// The stores' credentials and the heartbeat URLs, which may differ from host to host.
+std::set<std::string> OwnSecretFilesOf(const config::Config& config);
+
 struct KeeperFiles {
   std::vector<Put> install;          // the configuration comes last
   std::vector<std::string> lacking;  // files that it names and that nobody has
+  std::vector<std::string> warnings;
 };
-// `source` has the configuration: the files of another host, or a bundle. `listen` replaces its
-// own.
-absl::StatusOr<KeeperFiles> KeeperFilesFrom(const FileSet& source, const Setup& setup,
+struct KeeperSources {
+  const FileSet* own = nullptr;  // the host's own bundle, if it has the configuration
+  // Of a host that has its keys, else the newest bundle with a configuration. It says which keys
+  // are in use, since they may have been replaced while the host was away.
+  const FileSet& current;
+};
+// `listen` replaces that of the configuration.
+absl::StatusOr<KeeperFiles> KeeperFilesFrom(const KeeperSources& sources, const Setup& setup,
                                             const Renames& addresses, const std::string& listen,
                                             const KeeperKeys& keys);
 

@@ -81,6 +81,7 @@ class Planner {
     if (!seen_.by_endpoints) RETURN_IF_ERROR(Equip(seen_, request_, &plan_));
     WriteJournal(anew);
     plan_.ends_others |= plan_.journal.action != Action::kRepair;
+    if (request_.rehearsal) plan_.ends_others = false;
     for (size_t i = 0; i < states_.size() && plan_.journal.action == Action::kNothing; ++i) {
       const std::optional<Response>& response = HostAt(i).response;
       if (response && !response->alarm.empty()) {
@@ -172,6 +173,22 @@ class Planner {
                        flags);
   }
 
+  // A rehearsal touches no host of the cluster, and its copy never becomes the cluster unasked.
+  absl::Status CheckRehearsal(const Host& host, const Roster::Entry& entry) const {
+    const bool rehearsed = host.journal.has_value() && host.journal->rehearsal;
+    if (!request_.rehearsal) {
+      if (!rehearsed) return absl::OkStatus();
+      return absl::AlreadyExistsError("it holds a rehearsal: add --rehearsal, or wipe it first");
+    }
+    if (rehearsed || (entry.named && OwnSetup(host, entry.seat).service == Service::kUnknown &&
+                      !host.files.contains(Setup().keeper_config))) {
+      return absl::OkStatus();
+    }
+    return absl::AlreadyExistsError(fmt::format(
+        "a rehearsal runs only on hosts without a member or keeper: give --host {}=SPARE",
+        entry.seat.name));
+  }
+
   absl::Status AddMember(const Roster::Entry& entry) {
     const Host& host = seen_.hosts.at(entry.destination);
     const std::string& name = entry.seat.name;
@@ -181,6 +198,7 @@ class Planner {
                               base::Message(host.reached),
                               absl::IsUnavailable(host.reached) ? AdviceForUnreachable() : "");
     }
+    RETURN_IF_ERROR(base::Annotate(CheckRehearsal(host, entry), where));
     const absl::StatusOr<Seat> seat = SeatOn(host, entry, seen_.known);
     if (!seat.ok()) return base::Annotate(seat.status(), where);
     for (const Member& other : plan_.members) {
@@ -467,7 +485,8 @@ class Planner {
       journal.to = request_.to;
       journal.nodes = KnownNodes();
       plan_.resumed = RollsBack() ? RepeatsRequest() : IsRecent(journal.action);
-      if (plan_.resumed && RollsBack()) {
+      // Once the members are stopped, only the journal tells that their history was given up.
+      if (plan_.resumed && (RollsBack() || (RepeatsRequest() && !unfinished_->set_aside.empty()))) {
         journal.point = unfinished_->point;
         journal.timeline = unfinished_->timeline;
       }
@@ -484,6 +503,7 @@ class Planner {
     // A mere count would start anew on wiped hosts, and lose against a host that was away.
     journal.generation =
         std::max<int64_t>(roster_.generation + 1, request_.now / std::chrono::seconds(1));
+    journal.rehearsal = request_.rehearsal;
     journal.member_ids = roster_.member_ids;
     journal.retired = plan_.journal.retired;
     journal.vacant = roster_.vacant;

@@ -69,6 +69,9 @@ struct Plan {
   std::vector<std::string> warnings;
   bool doubts = false;       // a member with data did not respond, and may have come up since
   bool ends_others = false;  // the timelines of other clusters, from `journal.replaces` on
+
+  // Whether no host of the old cluster is part of it, so that nobody has seen that cluster stop.
+  bool LeavesAllHosts() const;
 };
 
 struct Request {
@@ -79,6 +82,7 @@ struct Request {
   catalog::Time now{0};
   std::string token;  // never used before
   KeeperKeys keys;
+  bool rehearsal = false;  // see Journal
 };
 
 // The least that makes the cluster whole. Errors:

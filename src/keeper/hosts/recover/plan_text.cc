@@ -75,7 +75,14 @@ std::string PlanText(const Plan& plan, const std::string& cluster) {
   std::string out = text::Escape(Headline(plan, cluster)) + "\n";
   if (journal.action == Action::kNothing) return out;
   std::vector<std::string> lines;
+  if (journal.rehearsal) {
+    lines.emplace_back("A rehearsal: no keeper is set up, and nothing is written to the stores.");
+  } else if (plan.LeavesAllHosts()) {
+    lines.emplace_back(
+        "These hosts take the cluster's place in the stores. If it still runs, add --rehearsal.");
+  }
   for (const Seat& seat : journal.retired) {
+    if (journal.rehearsal) break;
     lines.push_back(fmt::format("Declared gone: {} at {}. Never start it on its old data again.",
                                 seat.name, HostOf(seat.peer_urls)));
   }
@@ -88,7 +95,7 @@ std::string PlanText(const Plan& plan, const std::string& cluster) {
                     text::TimeText(journal.seen),
                     may_find_newer ? ", or a surviving member's data if it is newer" : ""));
     lines.push_back(fmt::format("Lost: {}{}.", journal.lost,
-                                may_find_newer ? "; what a survivor's db has is kept" : ""));
+                                may_find_newer ? "; what a survivor has is kept" : ""));
   }
   for (const std::string& what : journal.set_aside) lines.push_back(fmt::format("Lost: {}.", what));
   lines.push_back(fmt::format("Old data is kept in {}{} inside each data directory.",

@@ -358,7 +358,9 @@ std::string OpenPortsScript(const std::vector<std::string>& urls) {
 }
 
 std::string ListDataScript(const std::string& folder) {
-  return "cd " + Quote(folder) + R"sh(
+  return "folder=" + Quote(folder) + R"sh(
+[ -d "$folder" ] || exit 0
+cd "$folder"
 for file in log-lost db *.snap.db *.wal; do [ ! -f "$file" ] || stat -L -c '%n %s %y' -- "$file"; done
 )sh";
 }

@@ -3,13 +3,17 @@
 #include <fmt/format.h>
 
 #include <algorithm>
+#include <tuple>
 #include <vector>
 
 #include "base/sha256.h"
 #include "base/status.h"
+#include "member/stored_log.h"
+#include "recover/inspect.h"
 #include "recover/quota.h"
 #include "recover/rows.h"
 #include "recover/scripts.h"
+#include "recover/survivor_log.h"
 #include "restore/database.h"
 #include "snapshot/check.h"
 #include "snapshot/replay.h"
@@ -30,20 +34,30 @@ struct DbPosition {
 
 struct Survivor {
   DbPosition position;
-  bool restored = false;  // it has none of the backed-up members' ids
+  bool restored = false;      // it has none of the backed-up members' ids
+  std::optional<LogEnd> log;  // not set: its WAL is not used
 };
+
+// A leader that was deposed may have a longer log than its successor, but not what that one wrote.
+bool IsNewer(const Survivor& one, const Survivor& other) {
+  if (!one.log || !other.log || one.log->cluster_id != other.log->cluster_id)
+    return one.position > other.position;
+  return std::tie(one.log->term, one.log->index) > std::tie(other.log->term, other.log->index);
+}
+
+// Before anything is written to it, which would drop its checksums.
+absl::Status CheckSurvivorsPages(const Fleet& fleet, const std::string& path) {
+  ASSIGN_OR_RETURN(const snapshot::CheckResult checked,
+                   snapshot::Check(fleet.files(), fleet.clock(), path));
+  if (checked.findings.empty()) return absl::OkStatus();
+  std::string_view finding = checked.findings.front();
+  if (finding.starts_with(path + ": ")) finding.remove_prefix(path.size() + 2);
+  return base::MakeStatus(absl::StatusCode::kDataLoss, "it is damaged: {}", finding);
+}
 
 // Errors say why it is not used.
 absl::StatusOr<Survivor> CheckSurvivor(const Fleet& fleet, const Observations& seen,
                                        const Plan& plan, const Seat& own, const std::string& path) {
-  // Before anything is written to it, which would drop its checksums.
-  ASSIGN_OR_RETURN(const snapshot::CheckResult checked,
-                   snapshot::Check(fleet.files(), fleet.clock(), path));
-  if (!checked.findings.empty()) {
-    std::string_view finding = checked.findings.front();
-    if (finding.starts_with(path + ": ")) finding.remove_prefix(path.size() + 2);
-    return base::MakeStatus(absl::StatusCode::kDataLoss, "it is damaged: {}", finding);
-  }
   int64_t revision = 0;
   {
     ASSIGN_OR_RETURN(const auto db, snapshot::Replay::Open(fleet.files(), fleet.clock(), path));
@@ -84,7 +98,7 @@ absl::StatusOr<Survivor> CheckSurvivor(const Fleet& fleet, const Observations& s
   const auto is_backed_up = [&](const catalog::Member& one) {
     return std::ranges::count(seen.known.members, one.id, &catalog::Member::id) > 0;
   };
-  return Survivor{{revision, facts.applied_index}, std::ranges::none_of(listed, is_backed_up)};
+  return Survivor{{revision, facts.applied_index}, std::ranges::none_of(listed, is_backed_up), {}};
 }
 
 absl::Status CompareWithBackup(const Fleet& fleet, const Rows& backup, const Survivor& survivor,
@@ -103,21 +117,46 @@ absl::Status DownloadDb(const Fleet& fleet, const Member& member, const std::str
   return base::Annotate(copied.status(), member.seat.name);
 }
 
+// Brings the intact db at `path` to the end of the member's WAL. Where that cannot be applied, it
+// returns nothing and leaves the db as the member has it.
+absl::StatusOr<std::optional<LogEnd>> AddLog(const Fleet& fleet, const Member& member,
+                                             const std::string& path, const Progress& progress) {
+  const member::MemberOptions copy{
+      .data_dir = base::JoinPath(fleet.options().scratch_dir, "survivor"),
+      .files = &fleet.files(),
+      .clock = &fleet.clock()};
+  const std::string db = member::PathsOf(copy).db;
+  RETURN_IF_ERROR(base::Annotate(
+      CopyLog(fleet.remote(member.destination), member.setup, copy),
+      member.seat.name + ": cannot copy its WAL (to do without it, rename its folder there)"));
+  RETURN_IF_ERROR(fleet.files().Rename(path, db));
+  const absl::StatusOr<LogEnd> end = ApplyWholeLog(copy);
+  if (absl::IsResourceExhausted(end.status())) return end.status();
+  if (end.ok()) RETURN_IF_ERROR(fleet.files().Rename(db, path));
+  RETURN_IF_ERROR(base::RemoveTree(fleet.files(), copy.data_dir));
+  if (end.ok()) return std::optional(*end);
+  progress(
+      fmt::format("{}: its WAL is not used: {}", member.seat.name, base::Message(end.status())));
+  RETURN_IF_ERROR(DownloadDb(fleet, member, path));
+  return std::optional<LogEnd>();
+}
+
 // `path` has the backups' db, unless that could not be `built`. Leaves there the newest survivor
 // that has all of it.
 absl::Status TakeSurvivor(const Fleet& fleet, const Observations& seen, const Plan& plan,
                           const absl::Status& built, const std::string& path,
                           const Progress& progress, Staged* staged) {
   Rows backup;
-  DbPosition best{.revision = staged->revision};
+  Survivor best{.position = {.revision = staged->revision}};
   if (built.ok()) {
     ASSIGN_OR_RETURN(const auto facts, restore::ReadDbFacts(fleet.files(), fleet.clock(), path));
-    best.raft_index = facts.applied_index;
+    best.position.raft_index = facts.applied_index;
     ASSIGN_OR_RETURN(backup, ReadRows(fleet.files(), fleet.clock(), path));
   } else {
     progress(
         fmt::format("the survivors are not compared with the backups: {}", base::Message(built)));
   }
+  const DbPosition of_backups = best.position;
   const std::string copy = path + ".copy";
   std::string unused, behind;
   bool taken = false;
@@ -125,9 +164,16 @@ absl::Status TakeSurvivor(const Fleet& fleet, const Observations& seen, const Pl
     if (!member.may_be_newest) continue;
     const std::string& name = member.seat.name;
     RETURN_IF_ERROR(DownloadDb(fleet, member, copy));
-    absl::StatusOr<Survivor> survivor = CheckSurvivor(fleet, seen, plan, member.seat, copy);
+    const absl::Status intact = CheckSurvivorsPages(fleet, copy);
+    std::optional<LogEnd> log;
+    if (intact.ok()) {
+      ASSIGN_OR_RETURN(log, AddLog(fleet, member, copy, progress));
+    }
+    absl::StatusOr<Survivor> survivor =
+        intact.ok() ? CheckSurvivor(fleet, seen, plan, member.seat, copy) : intact;
+    if (survivor.ok()) survivor->log = log;
     const bool newest =
-        survivor.ok() && (taken ? survivor->position > best : survivor->position >= best);
+        survivor.ok() && survivor->position >= of_backups && (!taken || IsNewer(*survivor, best));
     if (newest && built.ok()) {
       if (absl::Status same = CompareWithBackup(fleet, backup, *survivor, copy); !same.ok())
         survivor = same;
@@ -142,6 +188,7 @@ absl::Status TakeSurvivor(const Fleet& fleet, const Observations& seen, const Pl
     }
     const int64_t revision = survivor->position.revision;
     progress(fmt::format("{}: its data has revision {}", name, revision));
+    if (!log.has_value()) unused += fmt::format("; also what only the unused WAL of {} has", name);
     if (!newest) {
       behind +=
           fmt::format("; the db of {} has revision {}, and --to does not use it", name, revision);
@@ -149,10 +196,10 @@ absl::Status TakeSurvivor(const Fleet& fleet, const Observations& seen, const Pl
     }
     RETURN_IF_ERROR(fleet.files().Rename(copy, path));
     taken = true;
-    best = survivor->position;
+    best = *survivor;
     staged->revision = revision;
     staged->source = "member " + name;
-    staged->lost = "what was written after the last write in this member's db, if anything";
+    staged->lost = "what was written after the last write that this member has, if anything";
   }
   staged->lost += unused;
   RETURN_IF_ERROR(base::RemoveTree(fleet.files(), copy));
@@ -216,11 +263,12 @@ absl::StatusOr<Staged> Stage(const Fleet& fleet, const Observations& seen,
   for (const auto& [destination, host] : seen.hosts) {
     if (host.response.has_value()) explained = std::max(explained, host.response->revision);
   }
-  if (2 * journal.retired.size() > journal.member_ids.size() &&
+  if (!journal.rehearsal && 2 * journal.retired.size() > journal.member_ids.size() &&
       stored.newest_revision > explained) {
     return base::MakeStatus(absl::StatusCode::kAlreadyExists,
                             "the stores have gone from revision {} to {}, so the hosts that were "
-                            "declared gone may still run the cluster (split-brain risk)",
+                            "declared gone may still run the cluster (split-brain risk): stop "
+                            "them, or wipe these hosts and add --rehearsal",
                             seen.known.revision, stored.newest_revision);
   }
 

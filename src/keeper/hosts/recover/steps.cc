@@ -8,6 +8,16 @@
 
 namespace recover {
 
+bool Plan::LeavesAllHosts() const {
+  const auto is_new = [&](const Member& one) {
+    const auto has_address = [&](const Seat& seat) {
+      return std::ranges::count(one.seat.former_addresses, HostOf(seat.peer_urls)) > 0;
+    };
+    return one.moves || std::ranges::any_of(journal.retired, has_address);
+  };
+  return journal.action > Action::kRepair && std::ranges::all_of(members, is_new);
+}
+
 std::vector<Step> StepsOf(const Plan& plan) {
   using enum Treatment;
   using Kind = Step::Kind;

@@ -11,6 +11,7 @@
 #include "base/status.h"
 #include "kube/yaml_text.h"
 #include "text/escape.h"
+#include "text/utf16.h"
 #include "yaml/yaml.h"
 
 namespace undelete {
@@ -29,31 +30,6 @@ const std::vector<yaml::Value>& ItemsOf(const yaml::Value& map, std::string_view
 bool IsTrue(const yaml::Value& map, std::string_view key) {
   const std::string text = absl::AsciiStrToLower(base::ToAbsl(map.TextOf(key)));
   return text == "true" || text == "yes" || text == "on";
-}
-
-// PowerShell redirects output as UTF-16, with a byte order mark. Other text is returned as it is.
-std::string FromUtf16(std::string_view text) {
-  const bool big = text.starts_with("\xfe\xff");
-  if ((!big && !text.starts_with("\xff\xfe")) || text.size() % 2 != 0) return std::string(text);
-  const auto unit = [&](size_t i) {
-    const uint32_t first = static_cast<uint8_t>(text[i]),
-                   second = static_cast<uint8_t>(text[i + 1]);
-    return big ? first << 8 | second : second << 8 | first;
-  };
-  std::string out;
-  for (size_t i = 2; i < text.size(); i += 2) {
-    uint32_t point = unit(i);
-    // A lone surrogate comes out as bytes that the parser refuses.
-    if (point >> 10 == 0x36 && i + 2 < text.size() && unit(i + 2) >> 10 == 0x37) {
-      i += 2;
-      point = 0x10000 + ((point & 0x3ff) << 10 | (unit(i) & 0x3ff));
-    }
-    constexpr uint32_t kLeadBits[] = {0, 0xc0, 0xe0, 0xf0};
-    int more = point < 0x80 ? 0 : point < 0x800 ? 1 : point < 0x10000 ? 2 : 3;
-    out += static_cast<char>(kLeadBits[more] | point >> (6 * more));
-    while (more-- > 0) out += static_cast<char>(0x80 | (point >> (6 * more) & 0x3f));
-  }
-  return out;
 }
 
 // The `section` of the entry `name` in the list `<section>s`.
@@ -206,7 +182,8 @@ absl::StatusOr<std::string> BearerHeader(std::string_view token) {
 }
 
 absl::StatusOr<Kubeconfig> ParseKubeconfig(const KubeconfigSource& source, ReadNamedFile read) {
-  const auto documents = yaml::Parse(FromUtf16(source.text), {.bytes_max = kKubeconfigBytesMax});
+  const auto documents =
+      yaml::Parse(text::FromUtf16(source.text), {.bytes_max = kKubeconfigBytesMax});
   if (!documents.ok()) {
     return absl::InvalidArgumentError(fmt::format("line {}", base::Message(documents.status())));
   }

@@ -1,1 +1,1 @@
-engram_library(config DEPS base vault yaml)
+engram_library(config DEPS base text vault yaml)

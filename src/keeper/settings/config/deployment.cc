@@ -7,6 +7,7 @@
 
 #include "base/files.h"
 #include "base/log.h"
+#include "text/host_folders.h"
 
 namespace config {
 namespace {
@@ -66,7 +67,7 @@ struct PodVolume {
   Mount mount;
   bool writable = false;
   const char* type = "Directory";
-  bool is_store = false;  // the host may mount it after the pod has started
+  bool propagates = false;  // the host may mount or unmount something in it while the pod runs
 };
 
 // The files that the daemon reads, beside its own folder.
@@ -96,7 +97,7 @@ std::vector<PodVolume> PodVolumes(const Config& config, const std::string& path,
     if (store.path.empty()) continue;
     const std::string folder = FolderToExpose(store);
     const auto is_it = [&](const PodVolume& one) {
-      return one.is_store && one.mount.host == folder;
+      return one.propagates && one.mount.host == folder;
     };
     // `readOnly` does not extend to what is mounted below.
     if (std::ranges::none_of(volumes, is_it))
@@ -107,11 +108,15 @@ std::vector<PodVolume> PodVolumes(const Config& config, const std::string& path,
   for (const std::string& file : files) {
     const auto holds = [&](const PodVolume& one) { return IsInside(file, one.mount.container); };
     if (std::ranges::any_of(volumes, holds)) continue;
-    // Only a mounted folder shows a file that was replaced, but /etc would hide the image's, and
-    // the kubelet's folder has the volumes of all pods.
+    // In its own place, /etc would hide the image's. The kubelet's folder is treated alike.
     const std::string folder = base::DirName(file);
     const bool alone = folder.rfind('/') == 0 || folder == plane.kubelet_folder;
     volumes.push_back(alone ? PodVolume{same(file), false, "File"} : PodVolume{same(folder)});
+    // Only a mounted folder shows a file that was replaced.
+    const std::string second = text::kHostFolders + folder;
+    const auto is_second = [&](const PodVolume& one) { return one.mount.container == second; };
+    if (alone && folder != "/" && std::ranges::none_of(volumes, is_second))
+      volumes.push_back({{.host = folder, .container = second}, false, "Directory", true});
   }
   // Without a type: a plugin that has not started yet must not keep backups from starting.
   for (const Mount& socket : plane.kms_mounts) volumes.push_back({socket, false, ""});
@@ -149,7 +154,7 @@ std::string StaticPodText(const Config& config, const std::string& path, const s
   for (const PodVolume& volume : PodVolumes(config, path, plane, ca_bundle)) {
     mounts += fmt::format("        - {{name: host-{}, mountPath: {}, readOnly: {}{}}}\n", ++number,
                           base::JsonString(volume.mount.container), !volume.writable,
-                          volume.is_store ? ", mountPropagation: HostToContainer" : "");
+                          volume.propagates ? ", mountPropagation: HostToContainer" : "");
     volumes += fmt::format("    - name: host-{}\n      hostPath: {{path: {}, type: \"{}\"}}\n",
                            number, base::JsonString(volume.mount.host), volume.type);
   }

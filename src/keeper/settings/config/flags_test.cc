@@ -4,6 +4,7 @@
 #include "config/deployment.h"
 #include "config/kubeadm.h"
 #include "config/load.h"
+#include "config/requests.h"
 
 namespace config {
 namespace {
@@ -87,6 +88,15 @@ spec:
   for (const char* other : {"", "a: b", "spec: {containers: 1}", "["}) {
     EXPECT_THAT(ParseApiServerPod(other), base::StatusIs(absl::StatusCode::kInvalidArgument));
   }
+}
+
+TEST(StoreAt, SomeServicesBillWhatWasDeleted) {
+  const auto warning = [](const std::string& endpoint) {
+    return BillingWarning(StoreAt("s3://backups", {"endpoint=" + endpoint}, {}).value());
+  };
+  EXPECT_THAT(warning("s3.us-west-004.backblazeb2.com"), testing::HasSubstr("lifecycle rule"));
+  EXPECT_THAT(warning("https://S3.WasabiSys.com:443"), testing::HasSubstr("90 days"));
+  EXPECT_EQ(warning("s3.example.org"), "");
 }
 
 }  // namespace

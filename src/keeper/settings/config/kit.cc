@@ -96,21 +96,12 @@ absl::Status ReadKitField(std::string_view comment, Kit* kit) {
     }
     kit->cluster = value;
   } else if (key == "store") {
-    if (!value.starts_with('/') && !value.starts_with("s3://")) {
-      return absl::InvalidArgumentError("expected an absolute path or s3://BUCKET/PREFIX");
-    }
     kit->stores.push_back({.location = value});
+    return CheckPortable(kit->stores.back());
   } else if (key == "store-option") {
-    // A kit must not make the keeper run a program or read a file.
-    constexpr std::string_view kOptions[] = {
-        "endpoint=",  "region=", "addressing=", "checksum=", "server_side_encryption=",
-        "kms_key_id="};
-    const std::string name = value.substr(0, value.find('=') + 1);
-    if (kit->stores.empty() || std::ranges::count(kOptions, std::string_view(name)) == 0) {
-      return absl::InvalidArgumentError(
-          fmt::format("expected one of {} below a store", fmt::join(kOptions, " ")));
-    }
+    if (kit->stores.empty()) return absl::InvalidArgumentError("expected it below a store");
     kit->stores.back().options.push_back(value);
+    return CheckPortable(kit->stores.back());
   } else if (key == "signer") {
     const std::optional<std::string> signer = SignerText(value);
     if (!signer.has_value()) return absl::InvalidArgumentError("the signer is cut or mistyped");
@@ -193,6 +184,20 @@ StoreLocation PortableLocation(const Store& store) {
   add("checksum", store.md5_checksums ? "md5" : "");
   add("kms_key_id", store.kms_key_id);
   return where;
+}
+
+absl::Status CheckPortable(const StoreLocation& where) {
+  if (!where.location.starts_with('/') && !where.location.starts_with("s3://")) {
+    return absl::InvalidArgumentError("expected an absolute path or s3://BUCKET/PREFIX");
+  }
+  constexpr std::string_view kOptions[] = {
+      "endpoint=", "region=", "addressing=", "checksum=", "server_side_encryption=", "kms_key_id="};
+  for (const std::string_view option : where.options) {
+    if (std::ranges::count(kOptions, option.substr(0, option.find('=') + 1)) > 0) continue;
+    return absl::InvalidArgumentError(
+        fmt::format("expected one of {} below a store", fmt::join(kOptions, " ")));
+  }
+  return absl::OkStatus();
 }
 
 vault::Secret KitText(const Kit& kit) {

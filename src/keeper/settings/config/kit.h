@@ -24,6 +24,9 @@ struct StoreLocation {
 };
 // Without what holds only on one host: credentials, files and the mount point.
 StoreLocation PortableLocation(const Store& store);
+// InvalidArgument unless a kit may have it: it must not make the keeper run a program or read a
+// file.
+absl::Status CheckPortable(const StoreLocation& where);
 
 struct Kit {
   std::string cluster;

@@ -340,7 +340,7 @@ TEST(Config, RefusesEndpointsThatCannotBe) {
 
 TEST(Config, RefusesStoresThatCannotBe) {
   EXPECT_THAT(FaultWith("name: offsite", "name: disk"), HasSubstr("already used in line 4"));
-  EXPECT_THAT(FaultWith("bucket: cp-backups", "bucket: CP"), HasSubstr("not a valid bucket name"));
+  EXPECT_THAT(FaultWith("bucket: cp-backups", "bucket: c*p"), HasSubstr("not a valid bucket name"));
   EXPECT_THAT(FaultWith("prefix: prod", "prefix: a//prod"), HasSubstr("single slashes"));
   EXPECT_THAT(FaultWith("prefix: prod", "path: /x"), HasSubstr("type s3 has no such key"));
   EXPECT_THAT(FaultWith("s3.example.org", "s3.example.org/b"), HasSubstr("has a path"));

@@ -2,6 +2,8 @@
 
 #include <algorithm>
 
+#include "config/units.h"
+
 namespace config {
 
 Duration StandbyInterval(const Policy& policy) {
@@ -31,6 +33,20 @@ MonthlyRequests RequestsOfKeeper(const Policy& policy, bool first) {
   add(60 * policy.segment_every, 2, 8);  // the first keeper's segments in each listing and reading
   if (!first) add(3 * segment_every, 1, 2);  // a look at that keeper
   return month;
+}
+
+std::string BillingWarning(const Store& store) {
+  const std::string host =
+      LowerCase(store.endpoint.substr(0, store.endpoint.find(':', sizeof "https:")));
+  if (host.ends_with(".backblazeb2.com")) {
+    return "Backblaze B2 keeps and bills deleted objects, unless the bucket has a lifecycle rule: "
+           "set it to keep only the last version";
+  }
+  if (host.ends_with(".wasabisys.com")) {
+    return "Wasabi bills each object for up to 90 days, however soon it is deleted: expect to pay "
+           "for all snapshots of that time, or take fewer";
+  }
+  return "";
 }
 
 }  // namespace config

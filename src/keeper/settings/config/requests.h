@@ -21,4 +21,7 @@ struct MonthlyRequests {
 // bucket current. bench/keeper/offsite compares this estimate with a count.
 MonthlyRequests RequestsOfKeeper(const Policy& policy, bool first);
 
+// How the store's service bills more than the keeper keeps; empty if nothing of the kind is known.
+std::string BillingWarning(const Store& store);
+
 }  // namespace config

@@ -80,8 +80,8 @@ std::string EndpointFault(std::string_view endpoint) {
 }
 
 bool IsBucket(std::string_view name) {
-  return name.size() >= 3 && name.size() <= 255 && AllOf(name, "-._:") && name.front() != '-' &&
-         name.front() != '.' && name.back() != '-' && name.back() != '.';
+  return name.size() >= 3 && name.size() <= 255 && AllOf(name, "ABCDEFGHIJKLMNOPQRSTUVWXYZ-._:") &&
+         name.front() != '-' && name.front() != '.' && name.back() != '-' && name.back() != '.';
 }
 
 bool IsPrefix(std::string_view prefix) {
@@ -145,7 +145,7 @@ void ReadS3(Fields* fields, Store* store) {
       !IsBucket(store->bucket)) {
     fields->Fault(
         "bucket",
-        fmt::format("`{}` is not a valid bucket name: use 3 to 255 of a-z, 0-9, -, _, : and .",
+        fmt::format("`{}` is not a valid bucket name: use 3 to 255 letters, digits, -, _, : and .",
                     store->bucket));
   }
   fields->Text("prefix", &store->prefix);
@@ -162,6 +162,9 @@ void ReadS3(Fields* fields, Store* store) {
   store->virtual_hosted = addressing == "virtual-hosted" || addressing == "virtual";
   if (!store->virtual_hosted && addressing != "path") {
     fields->Fault("addressing", fmt::format("`{}` is neither path nor virtual-hosted", addressing));
+  }
+  if (store->virtual_hosted && store->bucket != LowerCase(store->bucket)) {
+    fields->Fault("addressing", "a host name has no capitals, so this bucket needs `path`");
   }
   std::string checksum = "sha256";
   fields->Word("checksum", &checksum);

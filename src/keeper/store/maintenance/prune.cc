@@ -18,6 +18,7 @@
 #include "ledger/copies.h"
 #include "ledger/names.h"
 #include "ledger/removal.h"
+#include "repository/setup_records.h"
 #include "repository/writer.h"
 
 namespace maintenance {
@@ -578,8 +579,10 @@ absl::StatusOr<PruneResult> Prune(const repository::Repository& repository,
 FreedRoom FreeRoom(const repository::Repository& repository, catalog::Time now,
                    const StoreClocks& clocks, const ClockState& clock, bool clock_is_right) {
   const ledger::Catalog& known = repository.catalog();
-  const catalog::RetentionPlan plan = PlanByReadableStores(
-      now, clocks, clock, repository.cluster().retention, known, clock_is_right);
+  const absl::StatusOr<config::Retention> retention = repository::RetentionInForce(repository);
+  if (!retention.ok()) return {.failure = retention.status()};
+  const catalog::RetentionPlan plan =
+      PlanByReadableStores(now, clocks, clock, *retention, known, clock_is_right);
   FreedRoom freed;
   if (plan.deletions.empty()) return freed;
   ReplacementReader reader(repository.env().clock, repository.stores(), known, plan);

@@ -11,6 +11,7 @@
 #include "repository/blocks.h"
 #include "repository/heal.h"
 #include "repository/notes.h"
+#include "repository/side_records.h"
 #include "repository/writer.h"
 
 namespace maintenance {
@@ -97,6 +98,8 @@ absl::StatusOr<Restored> RestoreCopies(repository::Repository& repository, bool 
   }
   if (result.sidecars > 0) RETURN_IF_ERROR(repository.Reload());
 
+  result.log_objects +=
+      repository::CopySideRecords(repository, AnsweringStores(repository), check, &result.failed);
   const std::string everything = repository.cluster().name + "/";
   for (const auto& [store, why] : repository.Unreachable()) {
     result.failed.push_back({everything, store, why});

@@ -12,6 +12,7 @@
 #include "client/methods.h"
 #include "proto/rpc.pb.h"
 #include "repository/store_setup.h"
+#include "text/utf16.h"
 #include "vault/key_text.h"
 #include "vault/secret.h"
 
@@ -218,7 +219,7 @@ absl::StatusOr<std::unique_ptr<capture::Cluster>> OpenCluster(Environment env,
     };
   };
   // Blanks and quotes may belong to the password or to the editor: only the cluster can tell.
-  if (bare != saved.view() && !vault::IsUtf16(saved.view())) {
+  if (bare != saved.view() && !text::IsUtf16(saved.view())) {
     options.password = saved.view();
     auto opened = capture::Cluster::Open(options, reader(/*as_saved=*/true));
     if (!absl::IsInvalidArgument(opened.status())) return opened;

@@ -46,7 +46,10 @@ absl::StatusOr<std::unique_ptr<stores::Store>> OpenPlain(Environment env,
   if (store.type == config::Store::Type::kS3) return OpenBucket(env, store);
   return stores::FileStore::Open(
       env.files, env.clock, env.random,
-      {.root = store.path, .apart_from = apart, .mount_point = store.mount_point});
+      {.root = store.path,
+       .apart_from = apart,
+       .mount_point = store.mount_point,
+       .state_dir = apart.empty() || !store.mount_point.empty() ? "" : apart.front()});
 }
 
 // "<cluster>/<timeline>/...".

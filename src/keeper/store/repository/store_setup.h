@@ -20,7 +20,8 @@ absl::StatusOr<vault::Secret> ReadSecretOf(Environment env, const config::Secret
 // The store as its `prune_credentials_file` reaches it, if it has one.
 config::Store WithPruneCredentials(config::Store store);
 
-// With retries, the bandwidth limit and sweeping. `apart`: paths that should be on another disk.
+// With retries, the bandwidth limit and sweeping. `apart`: paths that should be on another disk,
+// the state directory first.
 absl::StatusOr<std::shared_ptr<stores::Store>> OpenStore(Environment env,
                                                          const config::Store& store,
                                                          const std::vector<std::string>& apart);

@@ -118,6 +118,7 @@ absl::StatusOr<std::unique_ptr<FileStore>> FileStore::Open(base::Files& files,
                                                            FileStoreOptions options) {
   while (options.root.size() > 1 && options.root.ends_with('/')) options.root.pop_back();
   RETURN_IF_ERROR(CheckMounted(files, options.root, options.mount_point, options.apart_from));
+  RETURN_IF_ERROR(CheckStillMounted(files, options.root, options.state_dir));
   const auto info = files.Stat(options.root);
   if (!info.ok() || !info->is_directory) {
     return base::MakeStatus(absl::StatusCode::kFailedPrecondition,
@@ -127,9 +128,14 @@ absl::StatusOr<std::unique_ptr<FileStore>> FileStore::Open(base::Files& files,
   return std::unique_ptr<FileStore>(new FileStore(files, clock, random, std::move(options)));
 }
 
+absl::Status FileStore::CheckDisk() const {
+  RETURN_IF_ERROR(CheckMounted(files_, options_.root, options_.mount_point, options_.apart_from));
+  return CheckStillMounted(files_, options_.root, options_.state_dir);
+}
+
 absl::Status FileStore::CheckCall(const Deadline& deadline) const {
   RETURN_IF_ERROR(deadline.Check(clock_));
-  return CheckMounted(files_, options_.root, options_.mount_point, options_.apart_from);
+  return CheckDisk();
 }
 
 std::string FileStore::NewIncomingPath() {
@@ -197,6 +203,8 @@ absl::Status FileStore::Publish(const std::string& path, const Content& content,
 
 absl::Status FileStore::PublishAnew(const std::string& path, const Content& content, bool replace,
                                     const Deadline& deadline) {
+  // The state directory may be full, which must not stop backups. The next write tries again.
+  NoteIfMounted(files_, options_.root, options_.state_dir).IgnoreError();
   absl::Status status = Publish(path, content, replace, deadline);
   if (absl::IsNotFound(status)) {
     {
@@ -296,7 +304,7 @@ absl::StatusOr<uint64_t> FileStore::Stat(std::string_view name, const Deadline& 
 absl::StatusOr<std::vector<ObjectInfo>> FileStore::List(const ListRequest& request,
                                                         const Deadline& deadline) {
   RETURN_IF_ERROR(CheckListRequest(request));
-  RETURN_IF_ERROR(CheckMounted(files_, options_.root, options_.mount_point, options_.apart_from));
+  RETURN_IF_ERROR(CheckDisk());
   // A root that is gone is no empty store.
   RETURN_IF_ERROR(Explain(files_.Stat(options_.root).status()));
   Walk walk(files_, clock_, options_.root, request, deadline);

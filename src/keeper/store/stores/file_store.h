@@ -26,6 +26,9 @@ struct FileStoreOptions {
   // Describe warns when the store is on the same file system as one of these.
   std::vector<std::string> apart_from;
   std::string mount_point;  // unless empty, every call fails while nothing is mounted there
+  // Without a mount point: where it notes that the root was on a file system of its own. From then
+  // on every call fails while the root is on none, and lacks a store's id. May be empty.
+  std::string state_dir;
 };
 
 class FileStore final : public Store {
@@ -56,6 +59,7 @@ class FileStore final : public Store {
       : files_(files), clock_(clock), random_(random), options_(std::move(options)) {}
 
   std::string PathOf(std::string_view name) const { return base::JoinPath(options_.root, name); }
+  absl::Status CheckDisk() const;
   absl::Status CheckCall(const Deadline& deadline) const;
   std::string NewIncomingPath();
   // Makes a folder below the root, and everything above it, durable.

@@ -11,6 +11,7 @@
 #include <optional>
 #include <sstream>
 
+#include "base/sha256.h"
 #include "base/status.h"
 
 namespace stores {
@@ -70,6 +71,12 @@ bool IsBindMount(base::Files& files, const std::string& point) {
   return false;
 }
 
+// It does not name the mount point, which a pod and its host see in different places.
+std::string MountNotePath(const std::string& path, const std::string& state_dir) {
+  return base::JoinPath(state_dir,
+                        "mounted-" + base::DigestToHex(base::Sha256(path)).substr(0, 16));
+}
+
 }  // namespace
 
 absl::StatusOr<std::string> MountPointOf(base::Files& files, const std::string& path,
@@ -96,6 +103,32 @@ absl::Status CheckMounted(base::Files& files, const std::string& path,
                           "nothing is mounted at {}: mount the store there, or correct its "
                           "mount point",
                           mount_point);
+}
+
+absl::Status NoteIfMounted(base::Files& files, const std::string& path,
+                           const std::string& state_dir) {
+  if (state_dir.empty()) return absl::OkStatus();
+  const std::string note = MountNotePath(path, state_dir);
+  if (base::Exists(files, note)) return absl::OkStatus();
+  ASSIGN_OR_RETURN(const std::string point, MountPointOf(files, path, state_dir));
+  return point.empty() ? absl::OkStatus()
+                       : base::WriteFileAtomically(files, note, path + "\n", 0600);
+}
+
+absl::Status CheckStillMounted(base::Files& files, const std::string& path,
+                               const std::string& state_dir) {
+  if (state_dir.empty()) return absl::OkStatus();
+  const std::string note = MountNotePath(path, state_dir);
+  if (!base::Exists(files, note)) return absl::OkStatus();
+  ASSIGN_OR_RETURN(const std::string point, MountPointOf(files, path, state_dir));
+  if (!point.empty()) return absl::OkStatus();
+  for (const std::string& cluster : files.List(path).value_or(std::vector<std::string>())) {
+    if (base::Exists(files, base::JoinPath(path, cluster + "/store.json"))) return absl::OkStatus();
+  }
+  return base::MakeStatus(absl::StatusCode::kFailedPrecondition,
+                          "the disk of {} is not mounted: mount it, or remove {} to begin anew on "
+                          "this host's own disk",
+                          path, note);
 }
 
 bool IsOnShare(const std::string& path) {

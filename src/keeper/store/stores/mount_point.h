@@ -20,6 +20,14 @@ absl::StatusOr<std::string> MountPointOf(base::Files& files, const std::string& 
 absl::Status CheckMounted(base::Files& files, const std::string& path,
                           const std::string& mount_point, std::vector<std::string> local);
 
+// For a store whose mount point nobody has named. Both do nothing if `state_dir` is empty.
+// Notes there that `path` is on a file system of its own, if it is.
+absl::Status NoteIfMounted(base::Files& files, const std::string& path,
+                           const std::string& state_dir);
+// FailedPrecondition if that was noted and has ended, unless the store has moved with its id.
+absl::Status CheckStillMounted(base::Files& files, const std::string& path,
+                               const std::string& state_dir);
+
 // Whether a server decides who may write below `path`, whatever capabilities a process has.
 bool IsOnShare(const std::string& path);
 

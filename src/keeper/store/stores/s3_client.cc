@@ -39,16 +39,17 @@ absl::StatusOr<std::string> BaseUrl(const S3Endpoint& endpoint) {
                             "path or credentials");
   }
   const std::string& bucket = endpoint.bucket;
-  // In a path, GCS allows '_', and Ceph has "tenant:bucket".
-  const bool named = bucket.size() >= 3 && bucket.size() <= (endpoint.path_style ? 255 : 63) &&
-                     std::all_of(bucket.begin(), bucket.end(), [&](char c) {
-                       return (c >= 'a' && c <= 'z') || (c >= '0' && c <= '9') || c == '.' ||
-                              c == '-' || (endpoint.path_style && (c == '_' || c == ':'));
-                     });
+  // In a path, B2 allows capitals, GCS allows '_', and Ceph has "tenant:bucket".
+  const bool named =
+      bucket.size() >= 3 && bucket.size() <= (endpoint.path_style ? 255 : 63) &&
+      std::all_of(bucket.begin(), bucket.end(), [&](char c) {
+        return (c >= 'a' && c <= 'z') || (c >= '0' && c <= '9') || c == '.' || c == '-' ||
+               (endpoint.path_style && (c == '_' || c == ':' || (c >= 'A' && c <= 'Z')));
+      });
   if (!named) {
     return base::MakeStatus(absl::StatusCode::kInvalidArgument,
                             "S3 bucket \"{}\": a name has 3 to 63 lower-case letters, digits, '.' "
-                            "and '-'; '_' and ':' need `addressing: path`",
+                            "and '-'; capitals, '_' and ':' need `addressing: path`",
                             bucket.substr(0, 80));
   }
   return endpoint.path_style ? fmt::format("{}{}/{}", scheme, host, web::PercentEncode(bucket))

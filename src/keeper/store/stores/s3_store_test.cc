@@ -167,7 +167,7 @@ TEST_F(S3StoreTest, EndpointsAndBucketsAreChecked) {
                           "https://x/path", "https://x?q", "https://x#f", "https://x y"}) {
     EXPECT_THAT(open(url, "bucket"), StatusIs(absl::StatusCode::kInvalidArgument)) << url;
   }
-  for (const char* bucket : {"", "ab", "Upper", "a/b", "a b", "a?b"}) {
+  for (const char* bucket : {"", "ab", "a/b", "a b", "a?b"}) {
     EXPECT_THAT(open("https://x", bucket), StatusIs(absl::StatusCode::kInvalidArgument)) << bucket;
   }
 }

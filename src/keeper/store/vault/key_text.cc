@@ -5,42 +5,14 @@
 #include <string>
 #include <utility>
 
+#include "text/utf16.h"
+
 namespace vault {
-namespace {
-
-void AppendUtf8(uint32_t point, std::string* out) {
-  if (point < 0x80) return out->push_back(static_cast<char>(point));
-  const int following = point < 0x800 ? 1 : point < 0x10000 ? 2 : 3;
-  out->push_back(static_cast<char>(0xff80U >> following | point >> 6 * following));
-  for (int i = following - 1; i >= 0; --i) {
-    out->push_back(static_cast<char>(0x80U | (point >> 6 * i & 0x3fU)));
-  }
-}
-
-}  // namespace
-
-bool IsUtf16(std::string_view bytes) {
-  return bytes.starts_with("\xff\xfe") || bytes.starts_with("\xfe\xff");
-}
 
 Secret AsUtf8(std::string_view bytes) {
-  if (!IsUtf16(bytes)) return Secret(std::string(bytes));
-  const size_t high = bytes[0] == '\xfe' ? 0 : 1;
-  const auto unit = [&](size_t at) {
-    return uint32_t{static_cast<uint8_t>(bytes[at + high])} << 8 |
-           uint32_t{static_cast<uint8_t>(bytes[at + 1 - high])};
-  };
-  std::string text;
-  text.reserve(2 * bytes.size());  // a string that grows leaves its bytes behind
-  for (size_t at = 2; at + 1 < bytes.size(); at += 2) {
-    uint32_t point = unit(at);
-    if (point >> 10 == 0x36 && at + 3 < bytes.size() && unit(at + 2) >> 10 == 0x37) {
-      at += 2;
-      point = 0x10000 + ((point & 0x3ffU) << 10 | (unit(at) & 0x3ffU));
-    }
-    AppendUtf8(point, &text);
-  }
-  return Secret(std::move(text));
+  // ReadSecret() takes half of the last newline off a big-endian text.
+  if (text::IsUtf16(bytes)) bytes.remove_suffix(bytes.size() % 2);
+  return Secret(text::FromUtf16(bytes));
 }
 
 std::string_view Trimmed(std::string_view text) {

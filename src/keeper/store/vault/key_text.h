@@ -7,9 +7,7 @@
 
 namespace vault {
 
-// Whether the bytes begin with a UTF-16 byte order mark, as what PowerShell redirects does.
-bool IsUtf16(std::string_view bytes);
-// The text in UTF-8.
+// text::FromUtf16() of a secret.
 Secret AsUtf8(std::string_view bytes);
 
 // Without white space, no-break spaces and byte order marks at its ends.

@@ -1,10 +1,14 @@
 #include "vault/secret.h"
 
 #include <sodium.h>
+#include <sys/stat.h>
 
 #include <cstdlib>
+#include <fstream>
+#include <map>
 #include <utility>
 
+#include "base/mutex.h"
 #include "base/process.h"
 #include "base/shell_command.h"
 #include "base/status.h"
@@ -12,17 +16,43 @@
 namespace vault {
 namespace {
 
-// The group may read: Kubernetes mounts Secrets so for a pod's fsGroup.
-constexpr uint32_t kModeBitsRefused = 037;
+// The group may read and write: Kubernetes gives it that on the volumes of a pod with an fsGroup.
+constexpr uint32_t kModeBitsRefused = 017;
+
+// A pipe can be read only once, and so its text is kept.
+absl::StatusOr<std::string> FromPipe(const std::string& path, const struct stat& pipe) {
+  static base::Mutex mutex;
+  static auto& texts = *new std::map<std::pair<dev_t, ino_t>, Secret>();
+  const base::MutexLock lock(mutex);
+  Secret& kept = texts[{pipe.st_dev, pipe.st_ino}];
+  if (kept.empty()) {
+    std::ifstream stream;
+    stream.rdbuf()->pubsetbuf(nullptr, 0);  // a buffer would not be wiped
+    stream.open(path, std::ios::binary);
+    std::string text(kSecretBytesMax + 1, '\0');
+    stream.read(text.data(), std::ssize(text));
+    text.resize(static_cast<size_t>(stream.gcount()));
+    Secret read(std::move(text));
+    if (!stream.eof()) {
+      return base::MakeStatus(absl::StatusCode::kInvalidArgument,
+                              "{}: it cannot be read, or has more than {} bytes", path,
+                              kSecretBytesMax);
+    }
+    kept = std::move(read);
+  }
+  return std::string(kept.view());
+}
 
 absl::StatusOr<std::string> FromFile(base::Files& files, const std::string& path) {
   ASSIGN_OR_RETURN(const base::FileInfo info, files.Stat(path));
   if ((info.mode & kModeBitsRefused) != 0) {
     return base::MakeStatus(
         absl::StatusCode::kFailedPrecondition,
-        "{}: its mode {:04o} lets others at the secret; chmod 0600 it (0640 and 0440 do too)", path,
+        "{}: its mode {:04o} lets others at the secret; chmod 0600 it (0660 and 0440 do too)", path,
         info.mode);
   }
+  if (struct stat real{}; ::stat(path.c_str(), &real) == 0 && S_ISFIFO(real.st_mode))
+    return FromPipe(path, real);
   if (info.size_bytes > kSecretBytesMax) {
     return base::MakeStatus(absl::StatusCode::kInvalidArgument,
                             "{}: {} bytes are too many for a secret", path, info.size_bytes);

@@ -60,7 +60,7 @@ inline constexpr size_t kSecretBytesMax = size_t{64} << 10;
 
 // Exactly one of the three is set.
 struct SecretOrigin {
-  std::string file;         // refused when others have any right, or the group more than reading
+  std::string file;  // or a pipe; refused when others have any right, or the group may run it
   std::string environment;  // the name of a variable
   std::string command;      // run by /bin/sh; its standard output is the secret
   base::Duration command_timeout = std::chrono::seconds(30);

@@ -40,7 +40,7 @@ TEST_F(SecretTest, OneNewlineAtTheEndIsNotPartOfIt) {
 }
 
 TEST_F(SecretTest, AFileOthersCanGetAtIsRefused) {
-  for (const mode_t mode : {0644, 0660, 0604, 0620, 0610, 0601, 0777}) {
+  for (const mode_t mode : {0644, 0666, 0604, 0602, 0610, 0601, 0777}) {
     EXPECT_THAT(ReadFileOf("hunter2", mode),
                 StatusIs(absl::StatusCode::kFailedPrecondition,
                          testing::AllOf(HasSubstr("chmod 0600"), Not(HasSubstr("hunter2")))))
@@ -48,7 +48,8 @@ TEST_F(SecretTest, AFileOthersCanGetAtIsRefused) {
   }
 }
 
-TEST_F(SecretTest, TheGroupMayRead) {
+TEST_F(SecretTest, TheGroupMayReadAndWrite) {
+  EXPECT_THAT(ReadFileOf("hunter2", 0660), IsOkAndHolds("hunter2"));
   EXPECT_THAT(ReadFileOf("hunter2", 0440), IsOkAndHolds("hunter2"));
   EXPECT_THAT(ReadFileOf("hunter2", 0640), IsOkAndHolds("hunter2"));
 }

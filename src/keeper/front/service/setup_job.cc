@@ -1,0 +1,26 @@
+#include "service/setup_job.h"
+
+#include <chrono>
+
+#include "base/log.h"
+#include "repository/setup_records.h"
+
+namespace service {
+
+agent::Job SetupJob(repository::Environment env, const config::Config& config,
+                    const config::Cluster& cluster, const std::atomic<bool>& stopping) {
+  const auto backups = repository::Repository::Of(env, config, cluster, {.cancelled = &stopping});
+  return {.step = [backups, &stopping, failing = false]() mutable -> base::Duration {
+    absl::Status recorded = repository::RecordRetention(backups);
+    recorded.Update(repository::RecordStores(backups));
+    if (!recorded.ok() && !failing && !stopping) {
+      LOG_WARN("cannot record this keeper's retention and stores",
+               {"cluster", backups.cluster().name}, {"error", recorded});
+    }
+    failing = !recorded.ok();
+    // Again, since a store may be emptied, or another keeper may shorten the retention.
+    return std::chrono::minutes(failing ? 1 : 30);
+  }};
+}
+
+}  // namespace service

@@ -1,0 +1,16 @@
+// The daemon's job that keeps its retention and its stores recorded (repository/setup_records.h).
+#pragma once
+
+#include <atomic>
+
+#include "agent/scheduler.h"
+#include "config/config.h"
+#include "repository/setup.h"
+
+namespace service {
+
+// The references outlive the job.
+agent::Job SetupJob(repository::Environment env, const config::Config& config,
+                    const config::Cluster& cluster, const std::atomic<bool>& stopping);
+
+}  // namespace service
