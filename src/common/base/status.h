@@ -24,11 +24,15 @@ absl::Status MakeStatus(absl::StatusCode code, fmt::format_string<Args...> forma
   return absl::Status(code, fmt::format(format, std::forward<Args>(args)...));
 }
 
-// The same code with `context: ` before the message. Add context once, where the operation is
-// known.
+// The same error, with its marks, and `context: ` before the message. Add context once, where the
+// operation is known.
 inline absl::Status Annotate(const absl::Status& status, std::string_view context) {
   if (status.ok()) return status;
-  return absl::Status(status.code(), fmt::format("{}: {}", context, Message(status)));
+  absl::Status annotated(status.code(), fmt::format("{}: {}", context, Message(status)));
+  status.ForEachPayload([&annotated](absl::string_view mark, const absl::Cord& payload) {
+    annotated.SetPayload(mark, payload);
+  });
+  return annotated;
 }
 
 }  // namespace base

@@ -1,8 +1,6 @@
 // Marks on an error that tell callers its kind, so that none matches its text. Pure functions.
 #pragma once
 
-#include <string_view>
-
 #include "absl/status/status.h"
 #include "absl/strings/cord.h"
 #include "base/status.h"
@@ -17,11 +15,6 @@ struct StatusMark {
     return status;
   }
   bool IsOn(const absl::Status& status) const { return status.GetPayload(name).has_value(); }
-  // As base::Annotate, which drops every mark, but keeps this one.
-  absl::Status Annotate(const absl::Status& status, std::string_view context) const {
-    const absl::Status annotated = base::Annotate(status, context);
-    return IsOn(status) ? On(annotated) : annotated;
-  }
 };
 
 }  // namespace base

@@ -20,7 +20,7 @@ enum class Fault : uint8_t {
 inline constexpr Fault kFaults[] = {Fault::kDamagedDb,  Fault::kUnusableDb, Fault::kWrongDb,
                                     Fault::kDamagedLog, Fault::kLostLog,    Fault::kRemoved};
 
-// OK stays OK. base::Annotate drops the mark.
+// OK stays OK.
 absl::Status WithFault(Fault fault, absl::Status error);
 // Empty for an error that says nothing about the data.
 std::optional<Fault> FaultOf(const absl::Status& error);

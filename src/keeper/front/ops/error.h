@@ -18,8 +18,7 @@ enum Exit : int {
   kUnproven = 7,  // not proven, suspect or not protected
 };
 
-// An error whose ExitOf is `exit`. Requires exit != kOk. base::Annotate drops the exit status, so
-// annotate first.
+// An error whose ExitOf is `exit`. Requires exit != kOk.
 absl::Status Failure(Exit exit, std::string_view message);
 // The same with the message of `status`; OK stays OK.
 absl::Status WithExit(Exit exit, const absl::Status& status);

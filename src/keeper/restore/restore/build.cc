@@ -65,8 +65,8 @@ class Builder {
     const absl::Status removed =
         base::Exists(files_, built_.path) ? files_.Remove(built_.path) : absl::OkStatus();
     if (removed.ok()) return status;
-    return kUnproven.Annotate(status, fmt::format("{} could not be removed ({}) after this failure",
-                                                  built_.path, base::Message(removed)));
+    return base::Annotate(status, fmt::format("{} could not be removed ({}) after this failure",
+                                              built_.path, base::Message(removed)));
   }
 
   // The object for lack of which Run failed; null: it was something else.

@@ -384,8 +384,8 @@ absl::StatusOr<uint64_t> LogWriter::Shipped(const std::string& name, stores::Sto
                                             const stores::Deadline& deadline) {
   State::Shipping& to = state_->ShippingTo(name);
   const std::lock_guard lock(to.mutex);
-  RETURN_IF_ERROR(kDiverged.Annotate(state_->Survey(name, to, store, deadline),
-                                     fmt::format("log to store {}", name)));
+  RETURN_IF_ERROR(base::Annotate(state_->Survey(name, to, store, deadline),
+                                 fmt::format("log to store {}", name)));
   return *to.seq;
 }
 
@@ -393,22 +393,21 @@ absl::Status LogWriter::Ship(const std::string& name, stores::Store& store,
                              const stores::Deadline& deadline) {
   State::Shipping& to = state_->ShippingTo(name);
   const std::lock_guard lock(to.mutex);
-  return kDiverged.Annotate(state_->ShipLocked(name, to, store, deadline),
-                            fmt::format("log to store {}", name));
+  return base::Annotate(state_->ShipLocked(name, to, store, deadline),
+                        fmt::format("log to store {}", name));
 }
 
 absl::Status LogWriter::MergeChunks(stores::Store& store, stores::Store& pruning,
                                     const NextDeadline& deadline) {
-  return kDiverged.Annotate(state_->MergeChunks(store, pruning, deadline),
-                            "merging chunks of the log");
+  return base::Annotate(state_->MergeChunks(store, pruning, deadline), "merging chunks of the log");
 }
 
 absl::Status LogWriter::SignHead(const std::string& name, stores::Store& store,
                                  const Watched& watched, const stores::Deadline& deadline) {
   State::Shipping& to = state_->ShippingTo(name);
   const std::lock_guard lock(to.mutex);
-  RETURN_IF_ERROR(kDiverged.Annotate(state_->ShipLocked(name, to, store, deadline),
-                                     fmt::format("log to store {}", name)));
+  RETURN_IF_ERROR(base::Annotate(state_->ShipLocked(name, to, store, deadline),
+                                 fmt::format("log to store {}", name)));
   Head head{.at = state_->clock.Wall(), .watched = watched};
   if (watched.revision == 0 || !to.head_read) {
     const absl::StatusOr<Head> before = state_->ReadHead(store, deadline);

@@ -152,7 +152,7 @@ Verdict Judge(const S3Failure& failure) {
 }  // namespace
 
 bool IsArchived(const absl::Status& status) {
-  // base::Annotate drops payloads, but the service's error code stays in the message.
+  // The service's error code stays in the message.
   return !status.ok() &&
          base::Message(status).find(fmt::format(": {}", kArchivedError)) != std::string_view::npos;
 }
