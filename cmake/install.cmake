@@ -45,6 +45,7 @@ engram_install_compat_link(engramctl etcdctl)
 engram_install_compat_link(engramutl etcdutl)
 engram_install_unit(deploy/systemd/engram.service server)
 # docs/ and deploy/ stay side by side, so that the links between them work.
+install(FILES CHANGELOG.md DESTINATION ${engram_share} COMPONENT server)
 install(DIRECTORY docs deploy DESTINATION ${engram_share} COMPONENT server REGEX "/(docs|deploy)/keeper$" EXCLUDE)
 
 engram_install_program(engram-keeper keeper)
