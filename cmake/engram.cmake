@@ -102,10 +102,9 @@ endfunction()
 set(ENGRAM_OPTIMIZED base wal raft bolt mvcc member vault catalog ledger depot test_support
     CACHE STRING "The targets that the build type Sanitize optimises")
 
-# These mostly wait for stores, servers or a person, and GCC compiles them much faster at -O1. The loops over data are in the libraries below them.
-set(ENGRAM_LIGHTLY_OPTIMIZED config bundle repository maintenance drill undelete agent ops daemon dashboard http_api engram-keeper engramctl_lib)
-
 # How our own code is compiled: warnings, and the headers above. For tests engram_compile_test.
+# A folder sets ENGRAM_MOSTLY_WAITS if its code mostly waits for stores, servers or a person, and its loops over data are in the libraries below it.
+# GCC compiles that much faster at -O1.
 function(engram_compile target)
   engram_unite(${target})
   target_compile_options(${target} PRIVATE ${ENGRAM_WARNINGS})
@@ -113,7 +112,7 @@ function(engram_compile target)
   if(CMAKE_BUILD_TYPE STREQUAL "Sanitize" AND NOT target IN_LIST ENGRAM_OPTIMIZED)
     target_compile_options(${target} PRIVATE -O0)
     set(headers engram_unoptimized_headers)
-  elseif(CMAKE_BUILD_TYPE STREQUAL "Release" AND target IN_LIST ENGRAM_LIGHTLY_OPTIMIZED)
+  elseif(CMAKE_BUILD_TYPE STREQUAL "Release" AND ENGRAM_MOSTLY_WAITS)
     target_compile_options(${target} PRIVATE -O1)
     set(headers engram_lightly_optimized_headers)
   endif()

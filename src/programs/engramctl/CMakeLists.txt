@@ -1,3 +1,4 @@
+set(ENGRAM_MOSTLY_WAITS ON)
 # All but main.cc is a library, so that the tests can link it. Three files are in engramutl_cli.
 file(GLOB sources CONFIGURE_DEPENDS *.cc)
 set(tests ${sources})

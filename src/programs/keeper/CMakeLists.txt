@@ -1,3 +1,4 @@
+set(ENGRAM_MOSTLY_WAITS ON)
 # The command tree and the flags are engramctl's; neither knows a network.
 file(GLOB sources CONFIGURE_DEPENDS *.cc)
 add_executable(engram-keeper ${sources})

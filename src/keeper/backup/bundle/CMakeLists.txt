@@ -1,3 +1,4 @@
+set(ENGRAM_MOSTLY_WAITS ON)
 find_package(LibArchive REQUIRED)
 # Whoever links bundle links it as well, from any folder.
 set_target_properties(LibArchive::LibArchive PROPERTIES IMPORTED_GLOBAL TRUE)

@@ -1,3 +1,4 @@
+set(ENGRAM_MOSTLY_WAITS ON)
 find_file(ENGRAM_DYGRAPHS dygraph.min.js PATHS /usr/share/javascript/dygraphs REQUIRED)
 engram_library(dashboard DEPS base net text vault config ops history EXTERNAL nlohmann_json::nlohmann_json TEST_DEPS test_support)
 target_link_libraries(dashboard PRIVATE web)

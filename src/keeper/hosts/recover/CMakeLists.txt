@@ -1,3 +1,4 @@
+set(ENGRAM_MOSTLY_WAITS ON)
 engram_library(
   recover
   DEPS base text web client snapshot member vault yaml config bundle catalog capture repository restore drill kube undelete

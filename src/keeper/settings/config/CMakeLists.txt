@@ -1,1 +1,2 @@
+set(ENGRAM_MOSTLY_WAITS ON)
 engram_library(config DEPS base text vault yaml)
