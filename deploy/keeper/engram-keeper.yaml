@@ -20,7 +20,7 @@ spec:
       type: RuntimeDefault
   containers:
     - name: engram-keeper
-      image: localhost/engram/etcd:3.7.3-engram.0.3.0
+      image: localhost/engram/etcd:3.7.3-engram.0.4.0
       imagePullPolicy: IfNotPresent
       command:
         - engram-keeper

@@ -19,7 +19,7 @@ spec:
       type: RuntimeDefault
   containers:
     - name: etcd
-      image: localhost/engram/etcd:3.7.3-engram.0.3.0
+      image: localhost/engram/etcd:3.7.3-engram.0.4.0
       imagePullPolicy: IfNotPresent
       command:
         - etcd
