@@ -10,7 +10,6 @@ import shutil
 import signal
 import socket
 import subprocess
-import sys
 import tarfile
 import tempfile
 import time
@@ -218,38 +217,3 @@ def unpack(archive, into):
 
 class Skipped(Exception):
     """Raised by a test that lacks a program it needs."""
-
-
-class Suite:
-    """Runs test functions by name; prints a line for each and the totals."""
-
-    def __init__(self):
-        self.tests = []
-
-    def test(self, function):
-        self.tests.append(function)
-        return function
-
-    def main(self):
-        wanted = tuple(sys.argv[1:])  # names, or how they begin
-        if unknown := [name for name in wanted if not any(function.__name__.startswith(name) for function in self.tests)]:
-            sys.exit(f"no test's name begins with {', '.join(unknown)}")
-        passed = failed = skipped = 0
-        for function in self.tests:
-            if wanted and not function.__name__.startswith(wanted):
-                continue
-            began = time.monotonic()
-            try:
-                function()
-                passed += 1
-                print(f"ok     {function.__name__} ({time.monotonic() - began:.1f} s)", flush=True)
-            except Skipped as reason:
-                skipped += 1
-                print(f"skipped {function.__name__}: {reason}", flush=True)
-            except Exception as error:  # a failed check, or a broken test: both are failures
-                failed += 1
-                print(f"FAILED {function.__name__}: {type(error).__name__}: {error}"[:600], flush=True)
-        print(f"{passed} passed, {failed} failed, {skipped} skipped")
-        if failed or not passed + skipped:
-            return 1
-        return 0 if passed else 77

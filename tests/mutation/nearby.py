@@ -13,9 +13,9 @@ from pathlib import Path
 SERVER = "auto_repair autopilot_space checksums cluster_faults cluster_record corruption data_directory disputes self_replacement starting"
 KEEPER = """backup_loss blind_keepers breaks cluster_view damage_sweep dispute faulty_disks folder_stores full_disks golden_store import leftovers
 listed_cases membership quorum recover recover_autopilot recover_evidence recover_survivors remedies repair restore_hosts routine runbook
-several_keepers status_lines verdict what_counts what_is_kept wrong_data"""
+several_keepers status_lines verdict what_counts what_is_kept wrong_data
+clocks journey captures timelines storage tampering keys errors kills past recovery rollups"""
 SIMULATIONS = ["engram_sim --seeds 8", "engram_sim --autopilot --seeds 6", "keeper_sim --seeds 10", "keeper_sim --wide --seeds 3"]
-SCENARIOS = "tests/integration/keeper/run"
 
 
 @dataclass
@@ -39,10 +39,9 @@ def unit_tests(checkout, programs):
 
 
 def other_tests(checkout):
-    files = [f"tests/integration/{folder}test_{name}.py" for folder, names in (("", SERVER), ("keeper/", KEEPER)) for name in names.split()]
-    cases = [line for line in lines_of(checkout, "pytest", "--collect-only", "-q", "-m", "not slow and not browser", *files) if "::" in line]
-    scenarios = lines_of(checkout, SCENARIOS, "--list", "--s3=skip")
-    return [*SIMULATIONS, *(f"pytest {shlex.quote(case)}" for case in cases), *(f"{SCENARIOS} --one {name}" for name in scenarios)]
+    files = [str(path.relative_to(checkout)) for name in f"{SERVER} {KEEPER}".split() for path in Path(checkout).glob(f"tests/integration/*/test_{name}.py")]
+    cases = [line for line in lines_of(checkout, "pytest", "--collect-only", "-q", "-m", "not slow and not browser and not versitygw", *files) if "::" in line]
+    return [*SIMULATIONS, *(f"pytest {shlex.quote(case)}" for case in cases)]
 
 
 def run(checkout, test, seconds, **variables):

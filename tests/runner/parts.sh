@@ -52,7 +52,7 @@ part_basic() {
 part_slow() {
   need_programs member_test
   need_earlier_releases
-  TMPDIR=/var/tmp each file 1 tests --numprocesses 3 -m "slow and not browser" "${ordinary_tests[@]}" --ignore tests/conditions
+  TMPDIR=/var/tmp each file 1 tests --numprocesses 3 -m "slow and not browser and not scenario" "${ordinary_tests[@]}" --ignore tests/conditions
 }
 
 part_conditions() {
@@ -101,29 +101,28 @@ part_conformance() {
 }
 
 part_asan() {
-  local name group
+  local name file
   need_programs
   step build-asan build asan
   step build-asan-list ctest --test-dir build/asan -N
   while read -r name; do
     check "asan-$name" run_ctest asan -R "$(exactly "$name")"
   done < <(sed -n 's/^ *Test *#[0-9]*: //p' "$logs/build-asan-list.log")
-  check servers-asan tests/integration/sanitized asan server golden cluster reports
-  step build-scenario-list tests/integration/keeper/run --list
-  # A step is named after all its scenarios, so that a resumed run cannot miss a new one.
-  while read -r group; do
-    check "keeper-asan-$(cksum <<<"$group" | cut -d ' ' -f 1)" tests/integration/sanitized asan "keeper/run $group"
-  done < <(xargs -n 12 <"$logs/build-scenario-list.log")
+  check servers-asan tests/integration/sanitized asan "${without_keeper[@]}"
+  while read -r file; do
+    check "asan-$(step_name_of "$file")" tests/integration/sanitized asan --numprocesses 3 -m "scenario and not slow" "$file"
+  done < <(grep -l '^@scenario' tests/integration/keeper/test_*.py)
 }
 
 part_tsan() {
   local unit=("${threaded[@]}" mvcc_test lease_test auth_test stores_test depot_test member_test)
-  local scenarios=(journey_plain r59 a_full_pauses a_store_that_is_down a_slow_store rolled_up_segments a_drill)
+  local scenarios="journey_plain or r59 or a_full_pauses or a_store_that_is_down or a_slow_store or rolled_up_segments or a_drill"
   need_programs
   step build-tsan build tsan "${unit[@]}" engram engram-keeper
   # The tests of roll-ups have one thread, and their sweeps would take longer than all the rest.
   GTEST_FILTER='-RollUpTest.*:OthersTest.*' check unit-tsan run_under_tsan "${unit[@]}"
-  check servers-tsan tests/integration/sanitized tsan server cluster "keeper/run ${scenarios[*]}"
+  check servers-tsan tests/integration/sanitized tsan tests/integration/server/test_{process,cluster}.py
+  check keeper-tsan tests/integration/sanitized tsan --numprocesses 3 -m "scenario and not slow" -k "$scenarios" tests/integration/keeper
 }
 
 # simulate NAME SEEDS PROGRAM FLAG...: a step for each tenth of the seeds. The highest come first, because they run least often.

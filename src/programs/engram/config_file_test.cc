@@ -1,4 +1,4 @@
-// Configuration files as people save them. tests/integration/test_config_file.py compares with
+// Configuration files as people save them. tests/integration/programs/test_config_file.py compares with
 // etcd.
 #include <fmt/format.h>
 

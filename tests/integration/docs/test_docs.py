@@ -1,6 +1,6 @@
 """The documentation matches the product: examples run, and the links, paths, flags and messages that it names exist.
 
-tests/integration/docs runs the examples of README.md and operations.md, and checks metrics and configuration keys.
+tests/integration/docs/test_examples.py runs the examples of README.md and operations.md, and checks metrics and configuration keys.
 test_doc_commands.py runs the commands outside `sh` and `bash` blocks.
 """
 import contextlib

@@ -1,14 +1,11 @@
-#!/usr/bin/env python3
 """The operator's documents are true: their `sh` blocks run, their flags and metrics exist, and their links lead somewhere."""
 import os
 import re
 import signal
 import subprocess
-import sys
 
-from engram_testing import BIN, ENGRAM, ROOT, Suite, free_port, running, scratch, wait_for
+from engram_testing import BIN, ENGRAM, ROOT, free_port, running, scratch, wait_for
 
-suite = Suite()
 PAGES = ["README.md", "docs/operations.md", "docs/monitoring.md"]
 KEEPER_PAGES = ["docs/keeper/README.md", "docs/keeper/commands.md", "docs/keeper/configuration.md", "docs/keeper/formats.md", "docs/keeper/disasters.md",
                 "docs/keeper/kit.md", "docs/keeper/rights.md", "docs/keeper/json.md", "docs/internals/keeper.md"]
@@ -44,8 +41,7 @@ def run_block(where, text, env, seconds=120):
     assert shell.returncode == 0, f"{where}: exit status {shell.returncode}: {out[-400:]}"
 
 
-@suite.test
-def the_commands_of_the_pages_run():
+def test_the_commands_of_the_pages_run():
     count = 0
     for page in PAGES:
         with scratch() as folder, running(folder / "data") as server:
@@ -87,8 +83,7 @@ def keeper_flags():
     return set(re.findall(r"--([a-z][a-z0-9-]+)", out))
 
 
-@suite.test
-def the_keepers_pages_name_what_exists():
+def test_the_keepers_pages_name_what_exists():
     known = keeper_flags()
     assert len(known) > 30, sorted(known)
     # Of etcdctl, etcdutl, etcd, protoc and engramctl.
@@ -114,8 +109,7 @@ def the_keepers_pages_name_what_exists():
 FOREIGN = {"all", "system", "home", "shell", "now", "help", "version"}
 
 
-@suite.test
-def flags_in_pages_and_examples_exist():
+def test_flags_in_pages_and_examples_exist():
     known = known_flags() | keeper_flags()
     assert len(known) > 100, sorted(known)
     for page in [*PAGES, "docs/troubleshooting.md", "docs/differences.md", "docs/status.md", "docs/sizing.md", "docs/upgrade.md", "deploy/static-pod/engram.yaml"]:
@@ -127,8 +121,7 @@ def flags_in_pages_and_examples_exist():
         assert name.lower().replace("_", "-") in server_flags, f"engram.env: ETCD_{name} is no flag"
 
 
-@suite.test
-def the_systemd_settings_start_a_server():
+def test_the_systemd_settings_start_a_server():
     with scratch() as folder:
         env = {k: v for k, v in os.environ.items() if not k.startswith("ETCD_")}
         ports = {port: str(free_port()) for port in ("2379", "2380", "2381")}
@@ -146,8 +139,7 @@ def the_systemd_settings_start_a_server():
             server.wait()
 
 
-@suite.test
-def metrics_of_rules_and_pages_exist():
+def test_metrics_of_rules_and_pages_exist():
     with scratch() as folder, running(folder / "d", args=["--engram-autopilot"]) as server:
         server.put("k", "v")
         server.http("GET", "/readyz")
@@ -160,8 +152,7 @@ def metrics_of_rules_and_pages_exist():
             assert name in names or name + "_bucket" in names or name.startswith("etcd_network_peer_"), f"{page}: the server has no metric {name}"
 
 
-@suite.test
-def links_lead_to_files():
+def test_links_lead_to_files():
     pages = [ROOT / "README.md", *ROOT.glob("docs/**/*.md"), *ROOT.glob("src/**/README.md")]
     for page in pages:
         for target in re.findall(r"\]\(([^)#\s]+)", page.read_text()):
@@ -169,11 +160,6 @@ def links_lead_to_files():
                 assert (page.parent / target).exists(), f"{page.relative_to(ROOT)}: there is no {target}"
 
 
-@suite.test
-def user_reports_are_accounted_for():
+def test_user_reports_are_accounted_for():
     run = subprocess.run([ROOT / "scripts/user-reports"], capture_output=True, text=True, timeout=60)
     assert run.returncode == 0, (run.stdout + run.stderr)[-400:]
-
-
-if __name__ == "__main__":
-    sys.exit(suite.main())

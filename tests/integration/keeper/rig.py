@@ -652,12 +652,3 @@ def check_restored(r, load, revision, data_dir):
         return len(state), hashed
     finally:
         member.kill()
-
-
-def scenario(kinds=("engram", "etcd"), quick=("engram",), long=False, s3=False):
-    """Marks a scenario. `kinds`: of clusters it runs against; (None,): it chooses itself. `quick`: those of them that run without --all, too.
-    `long`: none does. `s3`: it needs versitygw."""
-    def mark(function):
-        function.scenario = {"s3": s3, "kinds": kinds, "quick": () if long else tuple(kind for kind in kinds if kind in quick or kind is None)}
-        return function
-    return mark

@@ -1,6 +1,7 @@
 """Keepers that cannot see each other's backups: one history under two names."""
 import json
 
+import pytest
 from rig import UNPROVEN, UNREACHABLE
 from test_membership import put, refound, share_store
 

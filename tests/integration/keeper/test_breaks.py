@@ -4,7 +4,7 @@ import shutil
 
 import pytest
 from rig import DAMAGED, OK, SEED, UNPROVEN, UNSAFE, compare, wait_for
-from storage import block, unblock
+from test_storage import block, unblock
 
 
 @pytest.fixture(autouse=True)

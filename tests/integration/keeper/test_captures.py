@@ -5,12 +5,13 @@ import shutil
 import threading
 import time
 
-from rig import ALL, DAMAGED, HOLE, OK, UNPROVEN, UNREACHABLE, UNSAFE, FastLoad, Load, b64, check_restored, compare, rig, rng, scenario, wait_for
-from storage import Proxy
+from rig import ALL, DAMAGED, HOLE, OK, UNPROVEN, UNREACHABLE, UNSAFE, FastLoad, Load, b64, check_restored, compare, rig, rng, wait_for
+from scenarios import scenario
+from test_storage import Proxy
 
 
 @scenario(quick=("etcd",))
-def fulls_alone_restore_any_revision_of_their_windows(kind):
+def test_fulls_alone_restore_any_revision_of_their_windows(kind):
     """No archive at all: three fulls, each of which holds every revision since the compaction before it."""
     with rig(kind, segment=0) as r:
         load = Load(r.member, "load", compactions=False)
@@ -32,11 +33,11 @@ def fulls_alone_restore_any_revision_of_their_windows(kind):
             check_restored(r, load, revision, folder)
         gone = r.keeper.fails(HOLE, "restore", "--to", str(window["last_revision"] + 1000), "--data-dir", str(r.folder / "x"))
         assert "newer than all that was seen" in gone.err, gone
-        return f"window {window['first_revision']}–{window['last_revision']}, {len(tried)} revisions equal"
+        print(f"window {window['first_revision']}–{window['last_revision']}, {len(tried)} revisions equal")
 
 
 @scenario(quick=("engram", "etcd"))
-def r63_a_compaction_that_overtakes_a_stopped_keeper_is_a_hole(kind):
+def test_r63_a_compaction_that_overtakes_a_stopped_keeper_is_a_hole(kind):
     with rig(kind) as r:
         load = Load(r.member, "before", compactions=False).until(60).finish()
         r.keeper.start()
@@ -64,11 +65,11 @@ def r63_a_compaction_that_overtakes_a_stopped_keeper_is_a_hole(kind):
             check_restored(r, load, revision, folder)
         r.keeper.stop()
         assert len(r.keeper.living()["holes"]) == 1, "a hole is shown for ever"
-        return f"hole {after_start + 1}–{compacted - 1}"
+        print(f"hole {after_start + 1}–{compacted - 1}")
 
 
 @scenario()
-def a_full_that_overlaps_closes_a_hole_of_the_archive(kind):
+def test_a_full_that_overlaps_closes_a_hole_of_the_archive(kind):
     """The keeper stood still, but what it missed was not compacted away when snapshot taken."""
     with rig(kind) as r:
         r.keeper.start()
@@ -91,7 +92,7 @@ def a_full_that_overlaps_closes_a_hole_of_the_archive(kind):
 
 
 @scenario()
-def leases_survive_a_replay_and_shift_no_revision(kind):
+def test_leases_survive_a_replay_and_shift_no_revision(kind):
     ttl = 12  # seconds: the steps within the life of a lease take one or two
     with rig(kind) as r:
         long, expiring = r.client.grant(5000, 0x1111), r.client.grant(ttl, 0x2222)
@@ -121,11 +122,11 @@ def leases_survive_a_replay_and_shift_no_revision(kind):
         took = time.monotonic() - started
         assert took >= ttl, f"a lease of {ttl} s expired after {took:.1f} s"
         assert "/long" in client.state()[1]
-        return f"a lease of {ttl} s expired {took:.1f} s after the start"
+        print(f"a lease of {ttl} s expired {took:.1f} s after the start")
 
 
 @scenario(quick=("engram", "etcd"))
-def r51_old_watches_are_cancelled_after_a_restore(kind):
+def test_r51_old_watches_are_cancelled_after_a_restore(kind):
     """Without --no-bump no revision is ever given out twice."""
     with rig(kind) as r:
         r.keeper.start()
@@ -150,11 +151,11 @@ def r51_old_watches_are_cancelled_after_a_restore(kind):
         chosen = before + 5_000_000
         folder, report = r.keeper.restore(before, "chosen", "--bump-to", str(chosen))
         assert r.on(folder).client().revision() == chosen
-        return f"{before} became {now}"
+        print(f"{before} became {now}")
 
 
 @scenario()
-def an_emptied_cluster_is_suspect_and_nothing_is_pruned(kind):
+def test_an_emptied_cluster_is_suspect_and_nothing_is_pruned(kind):
     with rig(kind, segment=0, cluster_more="retention: {window: none, hourly: 1, daily: 1, weekly: 0, monthly: 0, keep_proven: 1}") as r:
         for i in range(200):
             r.client.put(f"/registry/pods/{i}", "p")
@@ -192,7 +193,7 @@ def an_emptied_cluster_is_suspect_and_nothing_is_pruned(kind):
 
 
 @scenario()
-def r62_a_huge_transaction_is_archived_and_restored(kind):
+def test_r62_a_huge_transaction_is_archived_and_restored(kind):
     """One transaction, far larger than what a message usually may have."""
     # Engram's gateway bounds a body whatever --max-request-bytes says; 40 MB of values are below that.
     puts, size = ((128 if kind == "etcd" else 40) if ALL else 16), 1_000_000
@@ -210,11 +211,11 @@ def r62_a_huge_transaction_is_archived_and_restored(kind):
             got = client.call("/v3/kv/range", {"key": b64(f"/huge/{i:03}")})["kvs"][0]
             assert got["value"] == value and got["mod_revision"] == str(last - 1), got["mod_revision"]
         assert client.call("/v3/kv/range", {"key": b64("/huge/"), "range_end": b64("/huge0"), "count_only": True})["count"] == str(puts)
-        return f"{puts} puts of {size // 1000} kB in one transaction"
+        print(f"{puts} puts of {size // 1000} kB in one transaction")
 
 
 @scenario()
-def a_bundle_is_taken_by_the_daemon_when_there_is_one(kind):
+def test_a_bundle_is_taken_by_the_daemon_when_there_is_one(kind):
     """Of the same state directory: it is asked, as for a full, and the answer reads the same."""
     with rig(kind, segment=0, stores=2) as r:
         pki = r.folder / "pki"
@@ -288,7 +289,7 @@ def begin_slow_full(r, metrics, more=""):
 
 
 @scenario(quick=("etcd",))
-def a_full_pauses_while_its_member_suffers(kind):
+def test_a_full_pauses_while_its_member_suffers(kind):
     metrics = FakeMetrics()
     try:
         with rig(kind, segment=0) as r:
@@ -311,13 +312,13 @@ def a_full_pauses_while_its_member_suffers(kind):
             r.keeper.ok("verify", "--all", "--deep")
             folder, _ = r.keeper.restore("latest", "after")
             compare(r.client.state()[1], r.on(folder).client().state()[1], "after a pause")
-            return full["strain"]
+            print(full["strain"])
     finally:
         metrics.close()
 
 
 @scenario(kinds=("engram",))
-def the_first_full_after_a_restore_or_a_lost_host_does_not_pause(kind):
+def test_the_first_full_after_a_restore_or_a_lost_host_does_not_pause(kind):
     for lost in ("the data", "the keeper's host"):
         with contextlib.closing(FakeMetrics()) as metrics, rig(kind, segment=0) as r:
             r.keeper.ok("backup")
@@ -357,7 +358,7 @@ def slow_link(r):
 
 
 @scenario(kinds=("etcd",), quick=("etcd",))
-def a_slow_full_does_not_freeze_an_etcd_that_defragments(kind):
+def test_a_slow_full_does_not_freeze_an_etcd_that_defragments(kind):
     """It serves nobody from then until the snapshot has ended."""
     with rig(kind, segment=0) as r:
         begin_endless_full(r)
@@ -366,7 +367,7 @@ def a_slow_full_does_not_freeze_an_etcd_that_defragments(kind):
 
 
 @scenario(kinds=("engram",), quick=("engram",))
-def heads_are_signed_during_a_long_full(kind):
+def test_heads_are_signed_during_a_long_full(kind):
     with rig(kind, segment=0) as r, slow_link(r):
         begin_endless_full(r)
         seen = set()
@@ -380,7 +381,7 @@ def heads_are_signed_during_a_long_full(kind):
 
 
 @scenario(kinds=("engram",), quick=("engram",))
-def a_full_that_the_archive_waits_for_yields_to_nobody(kind):
+def test_a_full_that_the_archive_waits_for_yields_to_nobody(kind):
     with rig(kind) as r:
         r.keeper.start()
         r.keeper.archived(r.client.put("/a", "1"))
@@ -399,7 +400,7 @@ def a_full_that_the_archive_waits_for_yields_to_nobody(kind):
 
 
 @scenario(quick=("engram",))
-def a_full_yields_to_who_writes_and_ends_when_the_daemon_does(kind):
+def test_a_full_yields_to_who_writes_and_ends_when_the_daemon_does(kind):
     with rig(kind, segment=0) as r, slow_link(r) as link:
         begin_endless_full(r, megabytes=4)
         r.keeper.stop()
@@ -424,7 +425,7 @@ def a_full_yields_to_who_writes_and_ends_when_the_daemon_does(kind):
 
 
 @scenario(kinds=("engram",))
-def a_member_that_does_not_recover_is_backed_up_all_the_same(kind):
+def test_a_member_that_does_not_recover_is_backed_up_all_the_same(kind):
     metrics = FakeMetrics()
     try:
         with rig(kind, segment=0) as r:
@@ -439,7 +440,7 @@ def a_member_that_does_not_recover_is_backed_up_all_the_same(kind):
 
 
 @scenario(kinds=("engram",), long=True)
-def metrics_that_cannot_be_had_are_told_once(kind):
+def test_metrics_that_cannot_be_had_are_told_once(kind):
     with rig(kind, segment=0, full="10s") as r:
         r.client.put("/a", "1")
         r.keeper.configure(cluster_more="metrics_endpoints: [\"http://127.0.0.1:1\"]")

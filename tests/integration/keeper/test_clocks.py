@@ -5,8 +5,9 @@ import os
 import struct
 import time
 
-from rig import SHIFTED_CLOCK, UNREACHABLE, UNSAFE, Load, check_restored, last_change, rig, rng, scenario, wait_for
-from storage import Versitygw
+from rig import SHIFTED_CLOCK, UNREACHABLE, UNSAFE, Load, check_restored, last_change, rig, rng, wait_for
+from scenarios import scenario
+from versitygw import Versitygw
 
 HOUR, DAY = 3600, 86400
 BACK = 10  # seconds
@@ -60,7 +61,7 @@ def goes_on(r, load, ahead, fulls=1):
 
 
 @scenario()
-def a_clock_that_is_set_while_it_works_costs_nothing(kind):
+def test_a_clock_that_is_set_while_it_works_costs_nothing(kind):
     with rig(kind, segment=0.2, full="10s", cluster_more=RETENTION, policy_more=", roll_ups: [1s, 2s], parts_stay: 0s") as r:
         clock = Clock(r)
         r.keeper.start()
@@ -101,11 +102,11 @@ def a_clock_that_is_set_while_it_works_costs_nothing(kind):
             assert report["revision"] == report["possibly"] == revision and not report["shown_twice"], report
             check_restored(r, load, revision, folder)
         segments = [o for o in r.keeper.json("list", "--all") if o["kind"] == "segment"]
-        return f"{len(segments)} segments, {len(kept)} kept, {len(would)} would have gone"
+        print(f"{len(segments)} segments, {len(kept)} kept, {len(would)} would have gone")
 
 
 @scenario(kinds=("engram",))
-def a_segment_that_spans_a_jump_ahead_hides_no_rpo(kind):
+def test_a_segment_that_spans_a_jump_ahead_hides_no_rpo(kind):
     with rig(kind, segment=0.2) as r:
         clock = Clock(r)
         load = Load(r.member, "load", compactions=False, records=10, pause=0.05)
@@ -121,7 +122,7 @@ def a_segment_that_spans_a_jump_ahead_hides_no_rpo(kind):
 
 
 @scenario()
-def a_time_that_was_shown_twice_has_an_honest_error_bar(kind):
+def test_a_time_that_was_shown_twice_has_an_honest_error_bar(kind):
     with rig(kind, segment=0.2) as r:
         clock = Clock(r)
         r.keeper.start()
@@ -184,7 +185,7 @@ def with_s3(kind, **options):
 
 
 @scenario(kinds=("engram",), s3=True)
-def a_wrong_clock_is_named_where_s3_refuses_it(kind):
+def test_a_wrong_clock_is_named_where_s3_refuses_it(kind):
     with with_s3(kind, segment=0) as r:
         r.client.put("/a", "1")
         r.keeper.ok("backup")
@@ -201,7 +202,7 @@ def a_wrong_clock_is_named_where_s3_refuses_it(kind):
 
 
 @scenario(kinds=("engram",), s3=True)
-def a_keeper_that_stood_still_for_a_month_asks_a_store_for_the_time(kind):
+def test_a_keeper_that_stood_still_for_a_month_asks_a_store_for_the_time(kind):
     with with_s3(kind, cluster_more=RETENTION) as r:
         r.client.put("/a", "1")
         r.keeper.start()
@@ -220,7 +221,7 @@ def a_keeper_that_stood_still_for_a_month_asks_a_store_for_the_time(kind):
 
 
 @scenario(kinds=("engram",), s3=True)
-def a_clock_that_is_off_is_told_once(kind):
+def test_a_clock_that_is_off_is_told_once(kind):
     """Ahead of a store's by what S3 lets pass: each run of retention is stopped with another figure."""
     with with_s3(kind, cluster_more=RETENTION) as r:
         r.client.put("/a", "1")

@@ -1,7 +1,7 @@
 """Proofs and disputes between members. Accepting that they disagreed ends the alarm, and trusts neither of them."""
 from harness.db_file import without_checksums
 from rig import UNPROVEN
-from storage import Proxy
+from test_storage import Proxy
 
 
 def test_accept_does_not_trust_the_snapshot_of_a_member_that_disagreed(kept_etcd):

@@ -3,8 +3,9 @@ import os
 import subprocess
 import time
 
-from rig import HOLE, KEEPER, OK, UNPROVEN, UNREACHABLE, UNSAFE, USAGE, Keeper, Tls, b64, rig, scenario, scratch
-from storage import Proxy
+from rig import HOLE, KEEPER, OK, UNPROVEN, UNREACHABLE, UNSAFE, USAGE, Keeper, Tls, b64, rig, scratch
+from scenarios import scenario
+from test_storage import Proxy
 
 
 def one_line(run):
@@ -14,7 +15,7 @@ def one_line(run):
 
 
 @scenario(kinds=(None,))
-def faults_of_the_configuration_have_a_line_number():
+def test_faults_of_the_configuration_have_a_line_number():
     with scratch() as folder:
         keeper = Keeper(folder / "k", "http://127.0.0.1:1")
         good = keeper.config.read_text()
@@ -48,7 +49,7 @@ def faults_of_the_configuration_have_a_line_number():
 
 
 @scenario(kinds=("engram",))
-def usage_errors_are_one_line(kind):
+def test_usage_errors_are_one_line(kind):
     with rig(kind, segment=0) as r:
         r.client.put("/a", "1")
         nothing = r.keeper.fails(HOLE, "restore", "--data-dir", str(r.folder / "x"))
@@ -83,7 +84,7 @@ def usage_errors_are_one_line(kind):
 
 
 @scenario(kinds=("engram",))
-def what_was_not_all_printed_is_an_error(kind):
+def test_what_was_not_all_printed_is_an_error(kind):
     with rig(kind, segment=0) as r:
         r.client.put("/a", "1")
         r.keeper.ok("backup")
@@ -94,7 +95,7 @@ def what_was_not_all_printed_is_an_error(kind):
 
 
 @scenario(kinds=("engram",))
-def a_flags_variable_counts_as_the_flag(kind):
+def test_a_flags_variable_counts_as_the_flag(kind):
     with rig(kind, segment=0) as r:
         r.client.put("/a", "1")
         r.keeper.ok("backup")
@@ -104,7 +105,7 @@ def a_flags_variable_counts_as_the_flag(kind):
 
 
 @scenario(kinds=("engram",), long=True)
-def a_cluster_that_does_not_answer_is_unreachable(kind):
+def test_a_cluster_that_does_not_answer_is_unreachable(kind):
     with rig(kind, segment=0) as r:
         r.client.put("/a", "1")
         r.keeper.ok("backup")
@@ -124,7 +125,7 @@ def a_cluster_that_does_not_answer_is_unreachable(kind):
 
 
 @scenario(kinds=("etcd",), quick=("etcd",))
-def a_user_without_the_root_role_is_told_what_it_lacks(kind):
+def test_a_user_without_the_root_role_is_told_what_it_lacks(kind):
     with rig(kind, segment=0) as r:
         call = r.client.call
         call("/v3/auth/role/add", {"name": "reader"})
@@ -161,7 +162,7 @@ def a_user_without_the_root_role_is_told_what_it_lacks(kind):
 
 
 @scenario(long=True)
-def r71_a_snapshot_that_stalls_is_given_up(kind):
+def test_r71_a_snapshot_that_stalls_is_given_up(kind):
     """At half of it the link goes dead without a word."""
     with rig(kind, segment=0) as r:
         for i in range(60):
@@ -177,13 +178,13 @@ def r71_a_snapshot_that_stalls_is_given_up(kind):
             assert not left, left
             r.keeper.configure(endpoints=direct)
             r.keeper.ok("backup")
-            return f"given up after {stalled.seconds:.0f} s: {stalled.err.strip()}"
+            print(f"given up after {stalled.seconds:.0f} s: {stalled.err.strip()}")
         finally:
             proxy.close()
 
 
 @scenario(kinds=("engram",), long=True)
-def certificates_that_do_not_serve_are_named(kind):
+def test_certificates_that_do_not_serve_are_named(kind):
     with rig(kind, tls=True, segment=0) as r:
         r.client.put("/a", "1")
         r.keeper.ok("backup")

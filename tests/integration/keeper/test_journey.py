@@ -1,7 +1,8 @@
 """From the first change to the comparison after a disaster."""
 import time
 
-from rig import ALL, SEGMENT_SECONDS, FastLoad, Load, check_restored, compare, rig, rng, scenario
+from rig import ALL, SEGMENT_SECONDS, FastLoad, Load, check_restored, compare, rig, rng
+from scenarios import scenario
 
 CHANGES = 6000 if ALL else 900
 RANDOM_REVISIONS = 20 if ALL else 3
@@ -68,13 +69,13 @@ def journey(kind, tls, load_class=Load, changes=CHANGES, revisions=RANDOM_REVISI
 
 
 @scenario(quick=("engram", "etcd"))
-def journey_plain(kind):
-    return journey(kind, tls=False)
+def test_journey_plain(kind):
+    print(journey(kind, tls=False))
 
 
 @scenario()
-def journey_mtls(kind):
-    return journey(kind, tls=True)
+def test_journey_mtls(kind):
+    print(journey(kind, tls=True))
 
 
 def at_full_rate(kind, tls):
@@ -82,10 +83,10 @@ def at_full_rate(kind, tls):
 
 
 @scenario(long=True)
-def journey_at_full_rate_plain(kind):
-    return at_full_rate(kind, tls=False)
+def test_journey_at_full_rate_plain(kind):
+    print(at_full_rate(kind, tls=False))
 
 
 @scenario(long=True)
-def journey_at_full_rate_mtls(kind):
-    return at_full_rate(kind, tls=True)
+def test_journey_at_full_rate_mtls(kind):
+    print(at_full_rate(kind, tls=True))

@@ -3,8 +3,9 @@ import json
 import signal
 import subprocess
 
-from kills import ended, kill_at, straced
-from rig import DAMAGED, ENGRAM, KEY, OK, ROOT, USAGE, Load, compare, program, rig, rng, scenario, tool
+from test_kills import ended, kill_at, straced
+from rig import DAMAGED, ENGRAM, KEY, OK, ROOT, USAGE, Load, compare, program, rig, rng, tool
+from scenarios import scenario
 
 
 def backed_up(r):
@@ -19,7 +20,7 @@ def backed_up(r):
 
 
 @scenario(kinds=("engram",))
-def wrong_and_missing_keys_are_told(kind):
+def test_wrong_and_missing_keys_are_told(kind):
     with rig(kind) as r:
         revision, state = backed_up(r)
         target = str(r.folder / "x")
@@ -62,7 +63,7 @@ def wrong_and_missing_keys_are_told(kind):
 
 
 @scenario(kinds=("engram",))
-def a_host_that_only_reads_is_told_what_it_cannot_do(kind):
+def test_a_host_that_only_reads_is_told_what_it_cannot_do(kind):
     with rig(kind, segment=0) as r:
         r.client.put("/a", "1")
         r.keeper.ok("backup")
@@ -87,7 +88,7 @@ def piped(*commands, into=None):
 
 
 @scenario(quick=("engram", "etcd"))
-def stock_tools_open_fulls_and_segments(kind):
+def test_stock_tools_open_fulls_and_segments(kind):
     age, zstd, protoc = tool("age"), tool("zstd"), tool("protoc")
     etcdutl = program("etcd", "etcdutl")
     with rig(kind) as r:
@@ -116,11 +117,11 @@ def stock_tools_open_fulls_and_segments(kind):
             events += text.count("\n  events {")
         stated = sum(o["events"] for o in r.keeper.json("list", "--all"))
         assert events == stated > 100, (events, stated)
-        return f"{len(segments)} segments with {events} events, a full with {len(state)} keys"
+        print(f"{len(segments)} segments with {events} events, a full with {len(state)} keys")
 
 
 @scenario(kinds=("engram",))
-def without_encryption_zstd_alone_opens(kind):
+def test_without_encryption_zstd_alone_opens(kind):
     zstd = tool("zstd")
     with rig(kind, encryption=False) as r:
         revision, state = backed_up(r)
@@ -133,7 +134,7 @@ def without_encryption_zstd_alone_opens(kind):
 
 
 @scenario(kinds=("engram",))
-def nothing_readable_lies_in_the_stores(kind):
+def test_nothing_readable_lies_in_the_stores(kind):
     """Of values and keys, nothing: neither in objects nor in logs, nor in what the keeper printed or keeps in its state directory."""
     with rig(kind, more="log_level: debug") as r:
         r.client.put("/registry/secrets/needle-key", "needle-value")
@@ -151,7 +152,7 @@ def nothing_readable_lies_in_the_stores(kind):
 
 
 @scenario(quick=("engram", "etcd"))
-def rewrapped_backups_open_with_the_new_key_alone(kind):
+def test_rewrapped_backups_open_with_the_new_key_alone(kind):
     with rig(kind, stores=2) as r:
         revision, state = backed_up(r)
         old, fresh = r.keeper.identity, r.folder / "fresh"
@@ -197,11 +198,11 @@ def rewrapped_backups_open_with_the_new_key_alone(kind):
         r.keeper.stop()
         r.keeper.ok("verify", "--all", "--deep")
         assert len(r.keeper.living()["windows"]) == 1
-        return f"{len(before)} objects"
+        print(f"{len(before)} objects")
 
 
 @scenario()
-def a_rewrap_that_was_killed_goes_on(kind):
+def test_a_rewrap_that_was_killed_goes_on(kind):
     with rig(kind, stores=2) as r:
         revision, state = backed_up(r)
         fresh = r.folder / "fresh"
@@ -226,4 +227,4 @@ def a_rewrap_that_was_killed_goes_on(kind):
             assert there == stated, (there - stated, stated - there)
         folder, _ = r.keeper.restore("latest", "after", "--no-bump")
         compare(state, r.on(folder).client().state()[1], "after the kills")
-        return f"{kills} kills"
+        print(f"{kills} kills")

@@ -4,7 +4,8 @@ import signal
 import subprocess
 import time
 
-from rig import ALL, KEEPER, Load, check_restored, compare, last_change, rig, rng, scenario, spawn, tool, wait_for
+from rig import ALL, KEEPER, Load, check_restored, compare, last_change, rig, rng, spawn, tool, wait_for
+from scenarios import scenario
 
 
 def killed(kind, compactions):
@@ -41,13 +42,13 @@ def killed(kind, compactions):
 
 
 @scenario()
-def killed_at_random_moments_it_loses_nothing(kind):
-    return killed(kind, compactions=False)
+def test_killed_at_random_moments_it_loses_nothing(kind):
+    print(killed(kind, compactions=False))
 
 
 @scenario(long=True)
-def killed_at_random_moments_while_history_is_compacted_away(kind):
-    return killed(kind, compactions=True)
+def test_killed_at_random_moments_while_history_is_compacted_away(kind):
+    print(killed(kind, compactions=True))
 
 
 # What changes a file or a folder, or tells somebody.
@@ -101,7 +102,7 @@ def kill_at_some(calls, killed_at):
 
 
 @scenario(quick=("engram",))
-def a_backup_is_killed_at_each_of_its_changes(kind):
+def test_a_backup_is_killed_at_each_of_its_changes(kind):
     """Each write, sync, rename and removal of a whole `backup` in turn is its last. Afterwards what was there is there, nothing half is taken for a
     backup, and the next backup is whole."""
     with rig(kind, segment=0) as r:
@@ -132,7 +133,7 @@ def a_backup_is_killed_at_each_of_its_changes(kind):
         assert not left, left
         folder, _ = r.keeper.restore("latest", "after")
         compare(r.client.state()[1], r.on(folder).client().state()[1], "after the kills")
-        return f"{killed} kills at {tried} of {len(calls)} changes"
+        print(f"{killed} kills at {tried} of {len(calls)} changes")
 
 
 def lived(r, load, segments, trace, inject=()):
@@ -153,7 +154,7 @@ def lived(r, load, segments, trace, inject=()):
 
 
 @scenario(quick=("engram", "etcd"))
-def a_daemon_is_killed_at_its_changes(kind):
+def test_a_daemon_is_killed_at_its_changes(kind):
     """The same of `run`: the archive, the spool, the stores and the log, each from the start of the daemon to its end."""
     most = 25  # times that a thread does the same
     with rig(kind, stores=2, segment=0.1) as r:
@@ -174,4 +175,4 @@ def a_daemon_is_killed_at_its_changes(kind):
         for store in ("store0", "store1"):
             folder, _ = r.keeper.restore(last, f"from-{store}", "--from", store, "--no-bump")
             check_restored(r, load, last, folder)
-        return f"{killed} kills at {tried} of {len(calls)} changes"
+        print(f"{killed} kills at {tried} of {len(calls)} changes")

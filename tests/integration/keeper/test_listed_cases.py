@@ -11,7 +11,7 @@ import pytest
 from bucket_rig import fill_past_one_part, use_bucket
 from fake_s3 import error
 from rig import ENGRAM, KEEPER, UNPROVEN, UNREACHABLE, UNSAFE, compare, program, spawn, wait_for
-from storage import block, unblock
+from test_storage import block, unblock
 from test_backup_loss import KEEP_ONE, shift_clock
 
 

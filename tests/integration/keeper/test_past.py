@@ -2,11 +2,12 @@
 import base64
 import json
 
-from rig import DAMAGED, HOLE, USAGE, Load, b64, rig, scenario
+from rig import DAMAGED, HOLE, USAGE, Load, b64, rig
+from scenarios import scenario
 
 
 @scenario(quick=("engram", "etcd"))
-def a_deleted_key_is_found_and_shown(kind):
+def test_a_deleted_key_is_found_and_shown(kind):
     with rig(kind) as r:
         r.keeper.start()
         key = "/registry/configmaps/shop/prices"
@@ -40,11 +41,11 @@ def a_deleted_key_is_found_and_shown(kind):
         yaml = r.keeper.ok("history", key, "-o", "yaml").out
         assert f'"revision": {deleted}' in yaml, yaml
         r.keeper.leaves_nothing_readable()
-        return f"{len(load.acked)} changes around it"
+        print(f"{len(load.acked)} changes around it")
 
 
 @scenario(kinds=("engram",))
-def what_is_no_text_is_shown_whole(kind):
+def test_what_is_no_text_is_shown_whole(kind):
     """As most objects of Kubernetes are; and each version has the time at which it came, whichever full tells of it."""
     with rig(kind, segment=0) as r:
         value = b"k8s\0\xff\xfe"
@@ -61,7 +62,7 @@ def what_is_no_text_is_shown_whole(kind):
 
 
 @scenario(kinds=("engram",))
-def the_audit_log_says_who_asked_for_what(kind):
+def test_the_audit_log_says_who_asked_for_what(kind):
     with rig(kind, segment=0) as r:
         r.client.put("/a", "1")
         r.keeper.ok("backup")

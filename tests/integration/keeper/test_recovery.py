@@ -6,9 +6,9 @@ import shutil
 import signal
 import stat
 
-from rig import (DAMAGED, ENGRAM, KEEPER, KMS_PLUGIN, OK, UNPROVEN, UNSAFE, Client, Load, Member, Tls, compare, free_port, last_change, program, rig, rng,
-                 scenario, subprocess, spawn, wait_for)
-from storage import damage
+from rig import (DAMAGED, ENGRAM, KEEPER, KMS_PLUGIN, OK, UNPROVEN, UNSAFE, Client, Load, Member, Tls, compare, free_port, last_change, program, rig, rng, subprocess, spawn, wait_for)
+from scenarios import scenario
+from test_storage import damage
 
 
 def archived(r, changes=120):
@@ -20,7 +20,7 @@ def archived(r, changes=120):
 
 
 @scenario(kinds=("engram",))
-def copy_heals_what_one_store_lost(kind):
+def test_copy_heals_what_one_store_lost(kind):
     with rig(kind, stores=2) as r:
         load, last = archived(r)
         r.keeper.ok("verify", "--all", "--deep")
@@ -51,7 +51,7 @@ def start_as(r, member, name, plan):
 
 
 @scenario(kinds=("etcd",), quick=("etcd",))
-def apply_tells_new_members_from_old_ones(kind):
+def test_apply_tells_new_members_from_old_ones(kind):
     """The hosts keep their addresses, so the first new members answer where the old ones did when the last host's turn comes. And an old
     member whose certificates this host has lost lives all the same."""
     with rig(kind, tls=True, segment=0) as r:
@@ -81,7 +81,7 @@ def apply_tells_new_members_from_old_ones(kind):
 
 
 @scenario()
-def plan_and_apply_bring_a_lost_cluster_back(kind):
+def test_plan_and_apply_bring_a_lost_cluster_back(kind):
     """Three hosts (folders) for etcd, one for engram, which has no clusters of several members yet."""
     names = ["m1", "m2", "m3"] if kind == "etcd" else ["m1"]
     with rig(kind) as r:
@@ -117,11 +117,11 @@ def plan_and_apply_bring_a_lost_cluster_back(kind):
         assert message.get("canceled") and int(message.get("compact_revision", 0)) > last, message
         listed = members[0].client().call("/v3/cluster/member/list")["members"]
         assert sorted(m["name"] for m in listed) == names, listed
-        return f"{len(names)} members at revision {revision}"
+        print(f"{len(names)} members at revision {revision}")
 
 
 @scenario()
-def a_drill_restores_and_proves(kind):
+def test_a_drill_restores_and_proves(kind):
     with rig(kind) as r:
         archived(r)
         for server in [ENGRAM] if kind == "engram" else [program("etcd", "etcd")]:
@@ -134,11 +134,11 @@ def a_drill_restores_and_proves(kind):
         failed = r.keeper.run("drill", "run", "--server", "/bin/false")
         assert failed.code != OK, failed
         r.keeper.leaves_nothing_readable()
-        return f"{history[0]['rto_seconds']:.1f} s"
+        print(f"{history[0]['rto_seconds']:.1f} s")
 
 
 @scenario()
-def a_sandbox_serves_the_past(kind):
+def test_a_sandbox_serves_the_past(kind):
     server = ENGRAM if kind == "engram" else program("etcd", "etcd")
     with rig(kind) as r:
         load, last = archived(r)
@@ -165,7 +165,7 @@ def a_sandbox_serves_the_past(kind):
 
 
 @scenario(kinds=("engram",))
-def a_bundle_comes_back_with_its_modes(kind):
+def test_a_bundle_comes_back_with_its_modes(kind):
     with rig(kind) as r:
         files = r.folder / "kubernetes"
         (files / "pki").mkdir(parents=True)
@@ -206,7 +206,7 @@ resources:
 
 
 @scenario(kinds=("engram",))
-def r68_plan_tells_when_no_bundle_decrypts_what_is_restored(kind):
+def test_r68_plan_tells_when_no_bundle_decrypts_what_is_restored(kind):
     """The key was rotated between the backup and the restore: the newest bundle has the new one only."""
     with rig(kind, segment=0) as r:
         config = r.folder / "enc.yaml"
@@ -250,7 +250,7 @@ def r68_plan_tells_when_no_bundle_decrypts_what_is_restored(kind):
 
 
 @scenario(kinds=("engram",))
-def a_kms_plugin_is_tried_and_its_key_recorded(kind):
+def test_a_kms_plugin_is_tried_and_its_key_recorded(kind):
     with rig(kind, segment=0) as r:
         files, socket = r.folder / "kubernetes", r.folder / "kms.sock"
         files.mkdir()

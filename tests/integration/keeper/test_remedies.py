@@ -8,7 +8,7 @@ import subprocess
 from pathlib import Path
 
 import pytest
-from clocks import Clock
+from test_clocks import Clock
 from engram_testing import BIN, wait_for
 from harness.db_file import without_checksums
 from harness.ssh_hosts import HERE, Plane

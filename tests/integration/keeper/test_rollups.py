@@ -7,7 +7,8 @@ import os
 import subprocess
 import time
 
-from rig import ALL, DAMAGED, KEY, OK, Load, Member, check_restored, compare, last_change, rig, rng, scenario, tool, wait_for
+from rig import ALL, DAMAGED, KEY, OK, Load, Member, check_restored, compare, last_change, rig, rng, tool, wait_for
+from scenarios import scenario
 
 LONG = 2  # seconds
 SHORT = f", roll_ups: [1s, {LONG}s], parts_stay: 0s"
@@ -69,7 +70,7 @@ def restore_some(r, load, name, count):
 
 
 @scenario()
-def rolled_up_segments_restore_as_before(kind):
+def test_rolled_up_segments_restore_as_before(kind):
     with rig(kind, segment=0.1, policy_more=SHORT) as r:
         r.keeper.start()
         load = Load(r.member, "load", compactions=False).until(400 if not ALL else 3000)
@@ -91,11 +92,11 @@ def rolled_up_segments_restore_as_before(kind):
         assert history and history[-1]["revision"] == last, history
         r.keeper.stop()
         objects = len(r.keeper.objects())
-        return f"{len(segments)} segments, {objects} objects in the store, {len(chunks(r.keeper))} of them chunks of the log"
+        print(f"{len(segments)} segments, {objects} objects in the store, {len(chunks(r.keeper))} of them chunks of the log")
 
 
 @scenario()
-def a_segment_is_read_out_of_a_container_by_hand(kind):
+def test_a_segment_is_read_out_of_a_container_by_hand(kind):
     age, zstd = tool("age"), tool("zstd")
     with rig(kind, segment=0.1, policy_more=SHORT) as r:
         r.keeper.start()
@@ -123,7 +124,7 @@ def a_segment_is_read_out_of_a_container_by_hand(kind):
 
 
 @scenario(long=True)
-def a_damaged_container_is_healed_from_the_other_store(kind):
+def test_a_damaged_container_is_healed_from_the_other_store(kind):
     with rig(kind, stores=2, segment=0.1, policy_more=SHORT) as r:
         r.keeper.start()
         load = load_until_rolled_up(r, 200)
@@ -160,7 +161,7 @@ def a_damaged_container_is_healed_from_the_other_store(kind):
 
 
 @scenario(long=True)
-def killed_while_it_rolls_up_it_loses_nothing(kind):
+def test_killed_while_it_rolls_up_it_loses_nothing(kind):
     rounds = 40 if ALL else 12
     with rig(kind, stores=2, segment=0.1, policy_more=SHORT) as r:
         r1 = rng("moments")
@@ -185,11 +186,11 @@ def killed_while_it_rolls_up_it_loses_nothing(kind):
         for store in ("store0", "store1"):
             folder, _ = r.keeper.restore(last, f"from-{store}", "--from", store, "--no-bump")
             check_restored(r, load, last, folder)
-        return f"{rounds} kills, {len(names)} segments, {len(r.keeper.objects())} objects"
+        print(f"{rounds} kills, {len(names)} segments, {len(r.keeper.objects())} objects")
 
 
 @scenario(long=True)
-def retention_removes_whole_containers(kind):
+def test_retention_removes_whole_containers(kind):
     with rig(kind, segment=0.1, policy_more=SHORT, cluster_more="retention: {window: none, hourly: 1, keep_proven: 1}") as r:
         r.keeper.start()
         load = load_until_rolled_up(r, 150)
@@ -215,7 +216,7 @@ def retention_removes_whole_containers(kind):
 
 
 @scenario(long=True)
-def two_keepers_on_one_store_roll_up_each_its_own(kind):
+def test_two_keepers_on_one_store_roll_up_each_its_own(kind):
     with rig(kind, segment=0.1, policy_more=SHORT) as r:
         second = r.another_keeper("second", segment=0.1, policy_more=SHORT)
         second.configure(stores=r.keeper.stores, recipients=r.keeper.recipients, identity=r.keeper.identity,
@@ -239,8 +240,8 @@ def two_keepers_on_one_store_roll_up_each_its_own(kind):
 
 
 @scenario(long=True, s3=True)
-def segments_in_s3_are_rolled_up(kind):
-    from storage import Versitygw
+def test_segments_in_s3_are_rolled_up(kind):
+    from versitygw import Versitygw
     with rig(kind, segment=0.1, policy_more=SHORT) as r:
         s3 = Versitygw(r.folder).start()
         try:
@@ -322,29 +323,29 @@ def rewrap_all(r, roots, load):
 
 
 @scenario()
-def rewrapped_roll_ups_open_with_the_new_key_alone(kind):
+def test_rewrapped_roll_ups_open_with_the_new_key_alone(kind):
     with rig(kind, stores=2, segment=0.1, policy_more=SHORT) as r:
         r.keeper.start()
         load = load_until_rolled_up(r, 150)
-        return rewrap_all(r, [r.keeper.store(0), r.keeper.store(1)], load)
+        print(rewrap_all(r, [r.keeper.store(0), r.keeper.store(1)], load))
 
 
 @scenario(long=True, s3=True)
-def roll_ups_in_s3_are_rewrapped(kind):
-    from storage import Versitygw
+def test_roll_ups_in_s3_are_rewrapped(kind):
+    from versitygw import Versitygw
     with rig(kind, segment=0.1, policy_more=SHORT) as r:
         s3 = Versitygw(r.folder).start()
         try:
             r.keeper.configure(stores=[s3.store()])
             r.keeper.start()
             load = load_until_rolled_up(r, 150)
-            return rewrap_all(r, [r.folder / "data/cp-backups/prod/own"], load)
+            print(rewrap_all(r, [r.folder / "data/cp-backups/prod/own"], load))
         finally:
             s3.stop()
 
 
 @scenario(long=True)
-def roll_ups_are_rewrapped_beside_a_daemon_by_another_host(kind):
+def test_roll_ups_are_rewrapped_beside_a_daemon_by_another_host(kind):
     """The daemon rolls up and goes on archiving for the old key; the host that has the identity wraps it all anew, killed now and then."""
     with rig(kind, segment=0.1, policy_more=SHORT) as r:
         fresh = r.folder / "fresh"
@@ -385,7 +386,7 @@ def roll_ups_are_rewrapped_beside_a_daemon_by_another_host(kind):
         r.keeper.stop()
         told = r.keeper.json("verify", "--all", "--deep")
         assert told["ok"] and not told["strangers"], told
-        return f"{kills} kills"
+        print(f"{kills} kills")
 
 
 def loose_of(keeper, timeline=None, writer=None):
@@ -402,7 +403,7 @@ def all_rolled_up(keeper, below):
 
 
 @scenario()
-def what_an_ended_timeline_left_is_rolled_up(kind):
+def test_what_an_ended_timeline_left_is_rolled_up(kind):
     with rig(kind, segment=0.1, policy_more=", roll_ups: none") as r:
         r.keeper.start()
         load = Load(r.member, "load", compactions=False).until(150)
@@ -429,11 +430,11 @@ def what_an_ended_timeline_left_is_rolled_up(kind):
         assert told["ok"] and not told["strangers"], told
         folder, _ = r.keeper.restore(last, "old", "--no-bump", "--timeline", old)
         check_restored(r, load, last, folder)
-        return f"{loose} segments"
+        print(f"{loose} segments")
 
 
 @scenario()
-def what_a_lost_keeper_left_is_rolled_up_by_one_that_lives(kind):
+def test_what_a_lost_keeper_left_is_rolled_up_by_one_that_lives(kind):
     with rig(kind, segment=0.1, policy_more=SHORT) as r:
         r.keeper.start()
         load = Load(r.member, "load", compactions=False).until(200 if not ALL else 1000)
@@ -469,4 +470,4 @@ def what_a_lost_keeper_left_is_rolled_up_by_one_that_lives(kind):
         restore_some(r, load, "at", 3)
         folder, _ = r.keeper.restore(last, "last", "--no-bump")
         check_restored(r, load, last, folder)
-        return f"{left} segments lay loose"
+        print(f"{left} segments lay loose")

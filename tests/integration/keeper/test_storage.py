@@ -10,46 +10,9 @@ import subprocess
 import threading
 import urllib.parse
 
-from rig import (ALL, DAMAGED, OK, UNREACHABLE, UNSAFE, Load, Skipped, check_restored, compare, free_port, last_change, program, rig, rng,
-                 scenario, spawn, wait_for)
-
-
-class Versitygw:
-    """A real S3 server on a folder."""
-
-    def __init__(self, folder):
-        self.binary = program("versitygw", "versitygw")
-        self.folder = folder
-        (folder / "data/cp-backups").mkdir(parents=True)
-        (folder / "meta").mkdir()
-        self.credentials = folder / "credentials"
-        self.credentials.write_text("aws_access_key_id = tester\naws_secret_access_key = not-a-secret\n")
-        self.credentials.chmod(0o600)
-        self.port = free_port()
-        self.process = None
-
-    def start(self):
-        with open(self.folder / "log", "ab") as log:
-            self.process = spawn([self.binary, "--port", f"127.0.0.1:{self.port}", "--access", "tester", "--secret", "not-a-secret", "--quiet",
-                                  "posix", "--sidecar", str(self.folder / "meta"), str(self.folder / "data")], stdout=log, stderr=log)
-        def there():
-            assert self.process.poll() is None, (self.folder / "log").read_text()[-500:]
-            try:
-                socket.create_connection(("127.0.0.1", self.port), timeout=1).close()
-                return True
-            except OSError:
-                return False
-        wait_for("versitygw", there)
-        return self
-
-    def stop(self):
-        if self.process is not None and self.process.poll() is None:
-            self.process.kill()
-            self.process.wait()
-
-    def store(self, endpoint=None, **more):
-        return {"name": "s3", "type": "s3", "endpoint": endpoint or f"http://127.0.0.1:{self.port}", "bucket": "cp-backups", "prefix": "prod/own",
-                "region": "us-east-1", "credentials_file": str(self.credentials), **more}
+from rig import (ALL, DAMAGED, OK, UNREACHABLE, UNSAFE, Load, Skipped, check_restored, compare, last_change, rig, rng, wait_for)
+from scenarios import scenario
+from versitygw import Versitygw
 
 
 class Proxy:
@@ -112,7 +75,7 @@ def unblock(folder):
 
 
 @scenario()
-def r66_a_store_that_misses_a_point_is_told(kind):
+def test_r66_a_store_that_misses_a_point_is_told(kind):
     with rig(kind, stores=2, segment=0) as r:
         r.client.put("/a", "1")
         r.keeper.ok("backup")
@@ -139,7 +102,7 @@ def r66_a_store_that_misses_a_point_is_told(kind):
 
 
 @scenario(s3=True)
-def a_store_that_is_down_gets_its_copies_later(kind):
+def test_a_store_that_is_down_gets_its_copies_later(kind):
     """A folder and a real S3 server; the server stops, the archive goes on; the server comes back."""
     s3 = None
     try:
@@ -170,7 +133,7 @@ def a_store_that_is_down_gets_its_copies_later(kind):
 
 
 @scenario(kinds=("engram",), s3=True)
-def a_slow_store_does_not_hold_the_others_up(kind):
+def test_a_slow_store_does_not_hold_the_others_up(kind):
     s3 = proxy = None
     try:
         with rig(kind) as r:
@@ -189,7 +152,7 @@ def a_slow_store_does_not_hold_the_others_up(kind):
             check_restored(r, load, last, folder)
             proxy.rate = None
             r.keeper.archived(last)
-            return f"{behind:.0f} objects behind when the other store had everything"
+            print(f"{behind:.0f} objects behind when the other store had everything")
     finally:
         for one in (proxy and proxy.close, s3 and s3.stop):
             if one:
@@ -217,7 +180,7 @@ def damage(r, how, path, others):
 
 
 @scenario()
-def r67_damaged_objects_are_named_and_the_other_copy_serves(kind):
+def test_r67_damaged_objects_are_named_and_the_other_copy_serves(kind):
     """Each of six kinds of damage, on a full and on a segment, in the first of two stores."""
     with rig(kind, stores=2) as r:
         Load(r.member, "before", compactions=False).until(80).finish()
@@ -252,11 +215,11 @@ def r67_damaged_objects_are_named_and_the_other_copy_serves(kind):
                 path.write_bytes(data)
                 tried += 1
         r.keeper.ok("verify", "--all", "--deep")
-        return f"{tried} damages found and named"
+        print(f"{tried} damages found and named")
 
 
 @scenario(kinds=("engram",), s3=True)
-def r66_a_wrong_bucket_is_told(kind):
+def test_r66_a_wrong_bucket_is_told(kind):
     """Also one that becomes wrong: what the other store has stays a backup, and the exit status says that one point is missing."""
     s3 = None
     try:
@@ -285,7 +248,7 @@ def r66_a_wrong_bucket_is_told(kind):
 
 
 @scenario(kinds=("engram",), s3=True)
-def prune_deletes_with_its_own_credentials(kind):
+def test_prune_deletes_with_its_own_credentials(kind):
     s3 = None
     try:
         with rig(kind, segment=0, cluster_more="retention: {window: none, hourly: 1, daily: 1, weekly: 0, monthly: 0, keep_proven: 1}") as r:
@@ -314,7 +277,7 @@ def prune_deletes_with_its_own_credentials(kind):
 
 
 @scenario(kinds=("engram",))
-def prune_waits_for_a_store_that_is_away(kind):
+def test_prune_waits_for_a_store_that_is_away(kind):
     with rig(kind, segment=0, stores=2, cluster_more="retention: {window: none, hourly: 1, daily: 1, weekly: 0, monthly: 0, keep_proven: 1}") as r:
         for i in range(4):
             r.client.put("/a", str(i))
@@ -336,7 +299,7 @@ RETENTION = "retention: {window: none, hourly: 1, daily: 1, weekly: 0, monthly: 
 
 
 @scenario(quick=("engram", "etcd"))
-def retention_runs_by_the_daemons_own_schedule(kind):
+def test_retention_runs_by_the_daemons_own_schedule(kind):
     with rig(kind, segment=0, stores=2, cluster_more=RETENTION) as r:
         for i in range(4):
             r.client.put("/a", str(i))
@@ -365,11 +328,11 @@ def retention_runs_by_the_daemons_own_schedule(kind):
         # Without a word about retention nothing is deleted by itself.
         r.keeper.configure(cluster_more="")
         assert r.keeper.json("status")[0]["retention"]["every_seconds"] == 0
-        return f"{len(would)} of {len(would) + len(r.keeper.objects(kind='fulls'))} fulls went"
+        print(f"{len(would)} of {len(would) + len(r.keeper.objects(kind='fulls'))} fulls went")
 
 
 @scenario(kinds=("engram",), long=True, s3=True)
-def retention_of_a_store_without_the_right_to_delete_is_told_once(kind):
+def test_retention_of_a_store_without_the_right_to_delete_is_told_once(kind):
     """The other store is pruned, fulls go on, and the copies go once there is a right."""
     s3 = None
     try:
@@ -443,7 +406,7 @@ def incompressible(r, megabytes):
 
 
 @scenario(quick=("engram",))
-def a_state_directory_on_a_full_disk(kind):
+def test_a_state_directory_on_a_full_disk(kind):
     """A full that does not fit ends in one line and leaves nothing; the archive goes on where it stood once there is room."""
     with rig(kind) as r:
         disk = SmallDisk(r.folder / "disk", 3)
@@ -482,7 +445,7 @@ def a_state_directory_on_a_full_disk(kind):
 
 
 @scenario(quick=("engram",))
-def a_store_that_is_full_gets_its_copies_once_there_is_room(kind):
+def test_a_store_that_is_full_gets_its_copies_once_there_is_room(kind):
     with rig(kind, segment=0, stores=2) as r:
         disk = SmallDisk(r.folder / "disk", 1)
         try:
@@ -565,7 +528,7 @@ class LateListings:
 
 
 @scenario(kinds=("engram",), s3=True)
-def a_store_that_lists_late_loses_nothing(kind):
+def test_a_store_that_lists_late_loses_nothing(kind):
     """Nothing that was put shows in a listing: what is known from the other store is restored, also out of this one, and nothing is stored twice."""
     s3 = late = None
     try:
@@ -596,7 +559,7 @@ def a_store_that_lists_late_loses_nothing(kind):
             assert verified["ok"] and not verified["strangers"], verified
             folder, _ = r.keeper.restore(again, "from-s3", "--from", "s3", "--no-bump")
             check_restored(r, load, again, folder)
-            return f"{late.hidden} entries were hidden"
+            print(f"{late.hidden} entries were hidden")
     finally:
         if late is not None:
             late.close()

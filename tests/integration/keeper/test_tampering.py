@@ -4,7 +4,8 @@ import hashlib
 import json
 import shutil
 
-from rig import DAMAGED, OK, Keeper, compare, rig, rng, scenario
+from rig import DAMAGED, OK, Keeper, compare, rig, rng
+from scenarios import scenario
 
 
 def chunk_of(records, signature):
@@ -22,7 +23,7 @@ def one_line(line, change):
 
 
 @scenario()
-def tampering_is_found_and_named(kind):
+def test_tampering_is_found_and_named(kind):
     with rig(kind, segment=0) as r:
         for i in range(4):
             r.client.put("/k", str(i))
@@ -140,11 +141,11 @@ def tampering_is_found_and_named(kind):
             assert named in found.out, f"{what}: `{named}` is not named: {found}"
         fresh()
         r.keeper.ok("verify", "--all")
-        return f"{len(cases)} kinds of tampering found and named"
+        print(f"{len(cases)} kinds of tampering found and named")
 
 
 @scenario(kinds=("engram",))
-def an_object_of_another_cluster_is_no_backup_of_this_one(kind):
+def test_an_object_of_another_cluster_is_no_backup_of_this_one(kind):
     """Swapped between clusters by somebody who has the bucket."""
     with rig(kind, segment=0) as r:
         r.client.put("/mine", "1")

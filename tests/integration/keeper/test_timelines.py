@@ -2,7 +2,8 @@
 import json
 import signal
 
-from rig import ALL, OK, UNPROVEN, UNSAFE, Load, Member, check_restored, compare, rig, scenario, wait_for
+from rig import ALL, OK, UNPROVEN, UNSAFE, Load, Member, check_restored, compare, rig, wait_for
+from scenarios import scenario
 
 
 def timelines(keeper):
@@ -23,7 +24,7 @@ def put_some(client, prefix, count):
 
 
 @scenario(quick=("engram", "etcd"))
-def r70_a_cluster_restored_under_the_keeper_begins_a_timeline(kind):
+def test_r70_a_cluster_restored_under_the_keeper_begins_a_timeline(kind):
     """To an older revision, without a bump, with the same token and so the same cluster id; then it goes on past its old revision."""
     with rig(kind, token="the-same") as r:
         url = f"http://127.0.0.1:{r.member.peer_port}"
@@ -63,7 +64,7 @@ def r70_a_cluster_restored_under_the_keeper_begins_a_timeline(kind):
 
 
 @scenario()
-def a_cluster_replaced_under_the_keeper_begins_a_timeline(kind):
+def test_a_cluster_replaced_under_the_keeper_begins_a_timeline(kind):
     with rig(kind) as r:
         r.keeper.start()
         r.keeper.archived(put_some(r.client, "first", 20))
@@ -89,7 +90,7 @@ def a_cluster_replaced_under_the_keeper_begins_a_timeline(kind):
 
 
 @scenario()
-def r59_two_keepers_on_one_store(kind):
+def test_r59_two_keepers_on_one_store(kind):
     """One of them stands still for a while. What they write overlaps, and no part of it is in the other's way."""
     with rig(kind) as r:
         second = r.another_keeper("second")
@@ -119,7 +120,7 @@ def r59_two_keepers_on_one_store(kind):
 
 
 @scenario()
-def a_lost_state_directory_is_another_writer(kind):
+def test_a_lost_state_directory_is_another_writer(kind):
     with rig(kind) as r:
         r.keeper.start()
         load = Load(r.member, "one").until(100, records=1).finish()
@@ -141,7 +142,7 @@ def a_lost_state_directory_is_another_writer(kind):
 
 
 @scenario()
-def a_cluster_made_anew_is_seen_although_the_state_directory_was_lost(kind):
+def test_a_cluster_made_anew_is_seen_although_the_state_directory_was_lost(kind):
     """The same token, so the same cluster id, and the same first revision."""
     with rig(kind, token="the-same") as r:
         r.keeper.start()
@@ -170,7 +171,7 @@ def a_cluster_made_anew_is_seen_although_the_state_directory_was_lost(kind):
 
 
 @scenario(kinds=("engram",))
-def a_second_daemon_on_one_state_directory_is_refused(kind):
+def test_a_second_daemon_on_one_state_directory_is_refused(kind):
     with rig(kind) as r:
         r.keeper.start()
         refused = r.keeper.fails(UNSAFE, "run")
@@ -180,7 +181,7 @@ def a_second_daemon_on_one_state_directory_is_refused(kind):
 
 
 @scenario()
-def r64_backups_at_once_are_each_whole(kind):
+def test_r64_backups_at_once_are_each_whole(kind):
     """Beside each other, and beside the daemon."""
     with rig(kind) as r:
         for i in range(300):

@@ -6,7 +6,7 @@ import time
 
 import pytest
 from rig import DAMAGED, HOLE, OK, SEED, UNPROVEN, UNREACHABLE, Tls, b64, program, wait_for
-from storage import block, unblock
+from test_storage import block, unblock
 
 
 @pytest.fixture(autouse=True)

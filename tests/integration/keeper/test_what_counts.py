@@ -8,7 +8,7 @@ import pytest
 from engram_testing import b64, wait_for
 from harness.db_file import without_checksums
 from rig import UNPROVEN, Client, Member
-from storage import Proxy, block, unblock
+from test_storage import Proxy, block, unblock
 
 
 def client_of(node):

@@ -1,4 +1,3 @@
-#!/usr/bin/env python3
 """Cases users ran into that need the programs together: server, client and file tool (tests/user-reports.md numbers as R..)."""
 import contextlib
 import hashlib
@@ -11,12 +10,9 @@ import signal
 import socket
 import struct
 import subprocess
-import sys
 import termios
 
-from engram_testing import BIN, Server, Suite, b64, free_port, running, scratch, wait_for
-
-suite = Suite()
+from engram_testing import BIN, Server, b64, free_port, running, scratch, wait_for
 
 
 def run(program, *args, stdin=None, seconds=60):
@@ -85,8 +81,7 @@ def restore(folder, snapshot, name="restored", **options):
     return server.start()
 
 
-@suite.test
-def r16_a_huge_value_is_kept_through_a_restore():
+def test_r16_a_huge_value_is_kept_through_a_restore():
     size = 4 << 20
     args = [f"--max-request-bytes={16 << 20}"]
     with scratch() as folder, running(folder / "d", args=args) as server:
@@ -104,8 +99,7 @@ def r16_a_huge_value_is_kept_through_a_restore():
         server.put("still", "there")
 
 
-@suite.test
-def r20_progress_never_overtakes_events():
+def test_r20_progress_never_overtakes_events():
     with scratch() as folder, running(folder / "d") as server:
         last = int(many(server, "/v3/kv/put", [{"key": b64(f"k{i % 100}"), "value": b64("v")} for i in range(400)])[-1]["header"]["revision"])
         with open_watch(server, {"create_request": {"key": b64("\0"), "range_end": b64("\0"), "start_revision": 1}}, {"progress_request": {}}) as s:
@@ -122,8 +116,7 @@ def r20_progress_never_overtakes_events():
                     seen = revision
 
 
-@suite.test
-def r25_a_compacted_watcher_is_cancelled_once():
+def test_r25_a_compacted_watcher_is_cancelled_once():
     watches = 300
     with scratch() as folder, running(folder / "d") as server:
         last = int(many(server, "/v3/kv/put", [{"key": b64("k"), "value": b64("v" * 1000)} for i in range(60)])[-1]["header"]["revision"])
@@ -145,8 +138,7 @@ def r25_a_compacted_watcher_is_cancelled_once():
             server.put("k", "end")
 
 
-@suite.test
-def r36_leases_survive_a_restore():
+def test_r36_leases_survive_a_restore():
     with scratch() as folder, running(folder / "d") as server:
         many(server, "/v3/lease/grant", [{"TTL": 3600, "ID": i} for i in range(1, 201)])
         many(server, "/v3/kv/put", [{"key": b64(f"k{i}"), "value": b64("v"), "lease": i} for i in range(1, 201)])
@@ -161,8 +153,7 @@ def r36_leases_survive_a_restore():
             restored.kill()
 
 
-@suite.test
-def r53_r55_looking_changes_nothing_and_damage_gets_one_verdict():
+def test_r53_r55_looking_changes_nothing_and_damage_gets_one_verdict():
     with scratch() as folder, running(folder / "d") as server:
         many(server, "/v3/kv/put", [{"key": b64(f"k{i}"), "value": b64(f"value-{i}-" + "x" * 200)} for i in range(300)])
         good = folder / "s.db"
@@ -185,16 +176,14 @@ def r53_r55_looking_changes_nothing_and_damage_gets_one_verdict():
             assert not (folder / "out").exists(), f"{name}: something was left"
 
 
-@suite.test
-def r86_a_value_over_several_lines_in_a_transaction_is_refused():
+def test_r86_a_value_over_several_lines_in_a_transaction_is_refused():
     with scratch() as folder, running(folder / "d") as server:
         done = ctl(server, "txn", stdin='\nput "k" "x\ny"\n\n\n')
         assert done.returncode != 0 and done.stderr.strip(), (done.returncode, done.stdout)
         assert "kvs" not in server.get("k")
 
 
-@suite.test
-def a_password_prompt_that_is_interrupted_gives_the_terminal_back():
+def test_a_password_prompt_that_is_interrupted_gives_the_terminal_back():
     terminal, inside = pty.openpty()
 
     def echoes():
@@ -211,8 +200,7 @@ def a_password_prompt_that_is_interrupted_gives_the_terminal_back():
         os.close(inside)
 
 
-@suite.test
-def r88_a_dead_endpoint_has_an_entry():
+def test_r88_a_dead_endpoint_has_an_entry():
     with scratch() as folder, running(folder / "d") as server:
         dead = f"127.0.0.1:{free_port()}"
         done = run("engramctl", f"--endpoints={server.endpoint},{dead}", "--command-timeout=6s", "endpoint", "status", "-w", "json")
@@ -220,8 +208,7 @@ def r88_a_dead_endpoint_has_an_entry():
         assert done.returncode == 1 and "Status" in entries[server.endpoint] and entries[dead]["Error"], done.stdout
 
 
-@suite.test
-def r30_a_watch_notices_a_server_that_stands_still():
+def test_r30_a_watch_notices_a_server_that_stands_still():
     with scratch() as folder, running(folder / "d") as server:
         log = folder / "log"
         with open(log, "wb") as stderr:
@@ -240,8 +227,7 @@ def r30_a_watch_notices_a_server_that_stands_still():
             watch.communicate()
 
 
-@suite.test
-def r37_a_keepalive_stream_stays_and_its_errors_carry_codes():
+def test_r37_a_keepalive_stream_stays_and_its_errors_carry_codes():
     with scratch() as folder, running(folder / "d") as server:
         leases = [server.ok("/v3/lease/grant", {"TTL": 3000})["ID"] for _ in range(200)]
         with socket.create_connection(("127.0.0.1", server.client_port), timeout=60) as s:
@@ -315,8 +301,7 @@ def ask_the_gateway(server, path, request):
     return connection
 
 
-@suite.test
-def r76_many_large_reads_need_no_more_memory_than_their_clients_take():
+def test_r76_many_large_reads_need_no_more_memory_than_their_clients_take():
     keys, size, clients = 100, 1 << 20, 40
     with scratch() as folder, running(folder / "d") as server:
         for i in range(keys):
@@ -337,8 +322,7 @@ def r76_many_large_reads_need_no_more_memory_than_their_clients_take():
                 s.close()
 
 
-@suite.test
-def answers_that_are_built_whole_and_not_taken_have_a_limit_together():
+def test_answers_that_are_built_whole_and_not_taken_have_a_limit_together():
     clients = 64  # 1 GiB without one
     asks = {"a txn": lambda server: ask_over_grpc(server, b"Txn", b"\x12\x08\n\6" + EVERYTHING, may_be_refused=True),
             "the gateway": lambda server: ask_the_gateway(server, "/v3/kv/range", {"key": b64("k"), "range_end": b64("l")}).getresponse()}
@@ -355,8 +339,7 @@ def answers_that_are_built_whole_and_not_taken_have_a_limit_together():
             wait_for("large answers again", lambda: server.call("/v3/kv/range", {"key": b64("k"), "range_end": b64("l")})[0] == 200)
 
 
-@suite.test
-def requests_that_are_never_finished_have_a_limit_together():
+def test_requests_that_are_never_finished_have_a_limit_together():
     settings_ack = frame(4, 1, 0, b"")  # from then on the windows are large
     begun = b"".join(frame(1, 4, stream, grpc_head(b"/etcdserverpb.KV/Put")) + frame(0, 0, stream, b"\0" + struct.pack(">I", 1 << 20)) +
                      frame(0, 0, stream, b"x" * 16000) * 60 for stream in range(1, 100, 2))
@@ -372,8 +355,7 @@ def requests_that_are_never_finished_have_a_limit_together():
             server.put("k", "v" * (1 << 20))
 
 
-@suite.test
-def streams_of_the_gateway_wait_for_their_clients():
+def test_streams_of_the_gateway_wait_for_their_clients():
     with scratch() as folder, running(folder / "d") as server:
         slow = open_watch(server, {"create_request": {"key": b64("k"), "start_revision": 2}})
         for _ in range(220):  # as JSON, more than may wait in a connection
@@ -383,8 +365,7 @@ def streams_of_the_gateway_wait_for_their_clients():
             assert next(revisions) == revision
 
 
-@suite.test
-def heads_that_unpack_hugely_cost_little_memory():
+def test_heads_that_unpack_hugely_cost_little_memory():
     with scratch() as folder, running(folder / "d") as server:
         before = anonymous_bytes(server)
         # A field of 4000 bytes goes into the connection's table; from then on one byte stands for it.
@@ -406,8 +387,7 @@ def heads_that_unpack_hugely_cost_little_memory():
         assert grown < 400 << 20, f"{grown >> 20} MiB more"
 
 
-@suite.test
-def r85_a_member_added_to_one_before_it_is_started_stops_no_write():
+def test_r85_a_member_added_to_one_before_it_is_started_stops_no_write():
     with scratch() as folder, running(folder / "d") as server:
         done = ctl(server, "member", "add", "m2", "--peer-urls=http://127.0.0.1:1")
         assert done.returncode == 0 and " added to cluster " in done.stdout and "it is a learner" in done.stderr, done
@@ -420,8 +400,7 @@ def r85_a_member_added_to_one_before_it_is_started_stops_no_write():
         server.put("k", "v")
 
 
-@suite.test
-def r90_each_field_once_in_every_format():
+def test_r90_each_field_once_in_every_format():
     with scratch() as folder, running(folder / "d") as server:
         lease = server.ok("/v3/lease/grant", {"TTL": 3000})["ID"]
         member = format(int(server.ok("/v3/cluster/member/list")["header"]["member_id"]), "x")
@@ -451,8 +430,7 @@ def once(pairs):
     return dict(pairs)
 
 
-@suite.test
-def r93_a_mirror_goes_on_where_it_was_stopped():
+def test_r93_a_mirror_goes_on_where_it_was_stopped():
     def kvs(server):
         return {(kv["key"], kv.get("value", "")) for kv in server.get("k", "l").get("kvs", [])}
 
@@ -479,8 +457,7 @@ def r93_a_mirror_goes_on_where_it_was_stopped():
             second.wait()
 
 
-@suite.test
-def a_mirror_takes_values_of_any_size_the_source_took():
+def test_a_mirror_takes_values_of_any_size_the_source_took():
     def kvs(server):
         return {(kv["key"], kv.get("value", "")) for kv in server.get("k", "l").get("kvs", [])}
 
@@ -502,15 +479,10 @@ def a_mirror_takes_values_of_any_size_the_source_took():
         assert mirror.returncode == -signal.SIGKILL, text[-500:]
 
 
-@suite.test
-def r94_create_requests_are_answered_in_order():
+def test_r94_create_requests_are_answered_in_order():
     with scratch() as folder, running(folder / "d") as server:
         with open_watch(server, *[{"create_request": {"key": b64(f"k{i}"), "watch_id": 1000 - i}} for i in range(50)]) as s:
             stream = results(s)
             for i in range(50):
                 result = next(stream)
                 assert result["created"] and result["watch_id"] == str(1000 - i), (i, result)
-
-
-if __name__ == "__main__":
-    sys.exit(suite.main())

@@ -1,21 +1,10 @@
-#!/usr/bin/env python3
 """Clusters of several processes: from `new` and by joining, among Engram members and with real etcd 3.7.3 ones, through killed leaders,
 snapshots, promotion and removal. At the end of each test all members hold the same (HashKV at the same revision).
-
-  cluster [TEST ...]     ENGRAM_BIN_DIR: the programs; the mixed tests are skipped where the real programs are not there and cannot be built.
 """
-import json
-import subprocess
-import sys
-import time
 
-from engram_testing import ENGRAM, ROOT, Skipped, Suite, b64, free_port, wait_for
-
-sys.path += [str(ROOT / "tests"), str(ROOT / "tests/integration/keeper")]
-from harness.cluster import Node, temporary_cluster as cluster  # noqa: E402
-
-suite = Suite()
-ETCD = None
+from engram_testing import ENGRAM, b64, free_port, wait_for
+from harness.cluster import Node, temporary_cluster as cluster
+from harness.programs import server_program
 
 
 def fill(node, count, prefix="k"):
@@ -23,8 +12,7 @@ def fill(node, count, prefix="k"):
         node.put(f"{prefix}{i}", f"{prefix}-value-{i}")
 
 
-@suite.test
-def a_new_cluster_survives_its_leader():
+def test_a_new_cluster_survives_its_leader():
     with cluster() as c:
         c.start_new(3)
         for node in c.nodes:
@@ -49,8 +37,7 @@ def a_new_cluster_survives_its_leader():
         c.check_equal()
 
 
-@suite.test
-def a_member_far_behind_gets_a_snapshot():
+def test_a_member_far_behind_gets_a_snapshot():
     with cluster() as c:
         c.start_new(3, args=["--snapshot-count=50", "--snapshot-catchup-entries=20"])
         lease = c.nodes[0].ok("/v3/lease/grant", {"TTL": 600})["ID"]
@@ -77,8 +64,7 @@ def a_member_far_behind_gets_a_snapshot():
         c.check_equal()
 
 
-@suite.test
-def r80_r82_r83_a_learner_is_one_until_its_promotion_and_never_after_it():
+def test_r80_r82_r83_a_learner_is_one_until_its_promotion_and_never_after_it():
     def kinds(node):
         members = node.ok("/v3/cluster/member/list", {"linearizable": False})["members"]
         return {m["ID"]: bool(m.get("isLearner")) for m in members}
@@ -108,8 +94,7 @@ def r80_r82_r83_a_learner_is_one_until_its_promotion_and_never_after_it():
         c.check_equal()
 
 
-@suite.test
-def a_lone_member_grows_and_shrinks():
+def test_a_lone_member_grows_and_shrinks():
     with cluster() as c:
         c.start_new(1)
         first = c.nodes[0]
@@ -141,8 +126,7 @@ def a_lone_member_grows_and_shrinks():
         c.check_equal(others)
 
 
-@suite.test
-def leases_and_leadership_through_any_member():
+def test_leases_and_leadership_through_any_member():
     with cluster() as c:
         c.start_new(3)
         follower = c.followers()[0]
@@ -171,8 +155,7 @@ def leases_and_leadership_through_any_member():
         c.check_equal()
 
 
-@suite.test
-def members_speak_tls_among_themselves():
+def test_members_speak_tls_among_themselves():
     with cluster() as c:
         c.start_new(2, scheme="https", args=["--peer-auto-tls"])
         fill(c.nodes[0], 10)
@@ -180,8 +163,7 @@ def members_speak_tls_among_themselves():
         c.check_equal()
 
 
-@suite.test
-def one_of_three_goes_on_alone_when_forced():
+def test_one_of_three_goes_on_alone_when_forced():
     with cluster() as c:
         c.start_new(3)
         fill(c.nodes[0], 10)
@@ -202,8 +184,7 @@ def one_of_three_goes_on_alone_when_forced():
         assert lost.process.wait(timeout=60) == 0 and lost.says("permanently removed"), lost.output()[-500:]
 
 
-@suite.test
-def joining_is_refused_with_reasons():
+def test_joining_is_refused_with_reasons():
     with cluster() as c:
         c.start_new(1)
         stranger = Node(c.folder, "stranger", args=["--engram-autopilot=false"])
@@ -216,15 +197,6 @@ def joining_is_refused_with_reasons():
         nobody.start(wait=False)
         assert nobody.process.wait(timeout=30) == 1
         assert nobody.says("could not retrieve cluster information from the given URLs"), nobody.output()[-500:]
-
-
-def mixed(function):
-    def run():
-        if ETCD is None:
-            raise Skipped("no etcd 3.7.3")
-        function()
-    run.__name__ = function.__name__
-    return suite.test(run)
 
 
 def exercise(c, joined):
@@ -255,48 +227,35 @@ def exercise(c, joined):
     c.check_equal()
 
 
-@mixed
-def engram_joins_two_etcd_members():
+def test_engram_joins_two_etcd_members():
     with cluster() as c:
-        c.start_new(2, programs=[ETCD, ETCD], args=["--snapshot-count=50", "--snapshot-catchup-entries=20"])
+        c.start_new(2, programs=[server_program("etcd"), server_program("etcd")], args=["--snapshot-count=50", "--snapshot-catchup-entries=20"])
         fill(c.nodes[0], 200)   # more than the log holds: the new member gets a snapshot
         joined = c.join("engram", args=["--snapshot-count=50", "--snapshot-catchup-entries=20"]).await_ready()
         assert joined.says("applied snapshot")
         exercise(c, joined)
 
 
-@mixed
-def etcd_joins_engram_members():
+def test_etcd_joins_engram_members():
     with cluster() as c:
         c.start_new(2, args=["--snapshot-count=50", "--snapshot-catchup-entries=20"])
         fill(c.nodes[0], 200)
-        joined = c.join("etcd", program=ETCD, args=["--snapshot-count=50", "--snapshot-catchup-entries=20"]).await_ready()
+        joined = c.join("etcd", program=server_program("etcd"), args=["--snapshot-count=50", "--snapshot-catchup-entries=20"]).await_ready()
         assert joined.says("applied snapshot")
         exercise(c, joined)
 
 
-@mixed
-def etcd_joins_a_lone_engram_member():
+def test_etcd_joins_a_lone_engram_member():
     with cluster() as c:
         c.start_new(1)
         fill(c.nodes[0], 20)
-        joined = c.join("etcd", program=ETCD).await_ready()
+        joined = c.join("etcd", program=server_program("etcd")).await_ready()
         wait_for("the promotion", lambda: joined.call("/v3/kv/range", {"key": b64("k1")})[0] == 200)
         fill(joined, 20, "etcd")
         c.check_equal()
 
 
-@mixed
-def a_new_cluster_of_both():
+def test_a_new_cluster_of_both():
     with cluster() as c:
-        c.start_new(3, programs=[ENGRAM, ETCD, ENGRAM], scheme="https", args=["--peer-auto-tls"])
+        c.start_new(3, programs=[ENGRAM, server_program("etcd"), ENGRAM], scheme="https", args=["--peer-auto-tls"])
         exercise(c, c.nodes[1])
-
-
-if __name__ == "__main__":
-    found = subprocess.run([str(ROOT / "tests/interop/fetch"), "--path", "etcd"], capture_output=True, text=True)
-    if found.returncode == 0:
-        ETCD = f"{found.stdout.strip()}/etcd"
-    elif found.returncode != 77:
-        sys.exit(f"fetch etcd: {found.stderr}")
-    sys.exit(suite.main())

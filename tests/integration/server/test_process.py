@@ -1,4 +1,3 @@
-#!/usr/bin/env python3
 """The server as a process: start and stop, what it says and answers, crashes, and cases users of etcd ran into (tests/user-reports.md numbers as R..)."""
 import base64
 import fcntl
@@ -8,17 +7,12 @@ import random
 import signal
 import socket
 import subprocess
-import sys
 import threading
-import time
 import urllib.error
 import urllib.request
 from concurrent.futures import ThreadPoolExecutor, as_completed
-from pathlib import Path
 
-from engram_testing import BIN, ENGRAM, ROOT, Server, Suite, b64, free_port, open_files, running, scratch, wait_for
-
-suite = Suite()
+from engram_testing import BIN, ENGRAM, ROOT, Server, b64, open_files, running, scratch, wait_for
 
 
 def unb64(text):
@@ -56,8 +50,7 @@ def waits_for(server, file):
     return str(file) in open_files(server.process.pid)
 
 
-@suite.test
-def ready_line_health_version_and_clean_stop():
+def test_ready_line_health_version_and_clean_stop():
     with scratch() as folder, running(folder / "d") as server:
         assert server.http("GET", "/health")[2] == b'{"health":"true","reason":""}'
         wait_for("the cluster version", lambda: server.http("GET", "/version")[2] == b'{"etcdserver":"3.7.3","etcdcluster":"3.7.0","storage":"3.7.0"}')
@@ -72,8 +65,7 @@ def ready_line_health_version_and_clean_stop():
             assert entry["level"] in ("info", "warn") and entry["ts"].endswith("Z") and entry["caller"] and "msg" in entry, line
 
 
-@suite.test
-def messages_of_a_watch_are_counted_while_it_lasts_and_once():
+def test_messages_of_a_watch_are_counted_while_it_lasts_and_once():
     with scratch() as folder, running(folder / "d") as server:
         def of_watches(metric):
             lines = server.http("GET", "/metrics")[2].decode().splitlines()
@@ -87,8 +79,7 @@ def messages_of_a_watch_are_counted_while_it_lasts_and_once():
         assert (of_watches("grpc_server_msg_received_total"), of_watches("grpc_server_msg_sent_total")) == (1, 2)
 
 
-@suite.test
-def of_two_signals_the_first_is_what_it_dies_of():
+def test_of_two_signals_the_first_is_what_it_dies_of():
     with scratch() as folder, running(folder / "d") as server:
         # Stopped, it finds both at once, and takes the one with the lower number.
         server.process.send_signal(signal.SIGSTOP)
@@ -99,8 +90,7 @@ def of_two_signals_the_first_is_what_it_dies_of():
         assert server.process.returncode == -signal.SIGINT, server.process.returncode
 
 
-@suite.test
-def files_have_their_modes_and_names():
+def test_files_have_their_modes_and_names():
     with scratch() as folder, running(folder / "d") as server:
         server.put("k", "v")
         server.stop()
@@ -111,8 +101,7 @@ def files_have_their_modes_and_names():
         assert member.stat().st_mode & 0o777 == 0o700
 
 
-@suite.test
-def a_data_directory_in_use_is_left_alone():
+def test_a_data_directory_in_use_is_left_alone():
     with scratch() as folder, running(folder / "d") as server:
         server.put("k", "v")
         second = Server(folder / "d").start(wait=False)
@@ -124,8 +113,7 @@ def a_data_directory_in_use_is_left_alone():
 
 
 # A defragmentation puts a new file into the place of the one whose lock the server waits for.
-@suite.test
-def a_server_that_waited_for_a_defragmentation_works_on_its_result():
+def test_a_server_that_waited_for_a_defragmentation_works_on_its_result():
     with scratch() as folder, running(folder / "d") as server:
         server.put("k", "v")
         server.stop()
@@ -143,8 +131,7 @@ def a_server_that_waited_for_a_defragmentation_works_on_its_result():
 
 
 # Members that start together ask each other; one that listened without an answer would hold them up.
-@suite.test
-def the_peer_port_answers_while_the_member_starts():
+def test_the_peer_port_answers_while_the_member_starts():
     with scratch() as folder, running(folder / "d") as server:
         server.stop()
         db = folder / "d/member/snap/db"
@@ -163,8 +150,7 @@ def the_peer_port_answers_while_the_member_starts():
 
 
 # A lone write is synced by the thread that serves its connection, and others' too.
-@suite.test
-def a_stalled_log_holds_up_nothing_but_writes():
+def test_a_stalled_log_holds_up_nothing_but_writes():
     with scratch() as folder, ThreadPoolExecutor() as pool:
         stall = folder / "stall"
         with running(folder / "d", env=stalled_by(stall)) as server:
@@ -184,8 +170,7 @@ def a_stalled_log_holds_up_nothing_but_writes():
                     put.result()
 
 
-@suite.test
-def a_limit_that_is_reached_is_named_and_gives_way_again():
+def test_a_limit_that_is_reached_is_named_and_gives_way_again():
     limits = {"max-request-bytes": 3 << 19, "max-txn-ops": 1, "max-concurrent-streams": 1, "engram-max-connections": 20, "engram-max-watchers": 2,
               "engram-max-proposal-queue-bytes": 1 << 20, "engram-max-pending-bytes": 1 << 20}
     with scratch() as folder, ThreadPoolExecutor() as pool:
@@ -228,8 +213,7 @@ def a_limit_that_is_reached_is_named_and_gives_way_again():
                 assert server.reached(flag), flag
 
 
-@suite.test
-def flags_that_make_no_sense_are_refused():
+def test_flags_that_make_no_sense_are_refused():
     for args, code, text in [
         (["--nosuch"], 2, "flag provided but not defined: -nosuch"),
         (["--heartbeat-interval=1.5"], 2, 'invalid value "1.5" for flag -heartbeat-interval: parse error'),
@@ -246,8 +230,7 @@ def flags_that_make_no_sense_are_refused():
             assert run.returncode == code and text in run.stderr, f"{args}: {run.returncode} {run.stderr[-300:]}"
 
 
-@suite.test
-def log_options_that_make_no_sense_are_told_on_standard_error():
+def test_log_options_that_make_no_sense_are_told_on_standard_error():
     for args, text in [
         (["--log-outputs="], "no log output is given"),
         (["--log-outputs=x.log", "--enable-log-rotation", '--log-rotation-config-json={"maxsize":"a"}'], "maxsize must be a whole number"),
@@ -260,8 +243,7 @@ def log_options_that_make_no_sense_are_told_on_standard_error():
             assert not list(folder.iterdir()), f"{args}: {list(folder.iterdir())}"
 
 
-@suite.test
-def a_port_in_use_leaves_no_data_directory():
+def test_a_port_in_use_leaves_no_data_directory():
     with scratch() as folder, running(folder / "d") as server:
         second = Server(folder / "second")
         for port in "client_port", "peer_port":
@@ -274,8 +256,7 @@ def a_port_in_use_leaves_no_data_directory():
             setattr(second, port, free)
 
 
-@suite.test
-def how_the_cluster_began_counts_for_nothing_at_a_restart():
+def test_how_the_cluster_began_counts_for_nothing_at_a_restart():
     with scratch() as folder, running(folder / "d") as server:
         server.put("k", "v")
         members = server.ok("/v3/cluster/member/list")["members"]
@@ -287,8 +268,7 @@ def how_the_cluster_began_counts_for_nothing_at_a_restart():
         assert unb64(server.get("k")["kvs"][0]["value"]) == "v"
 
 
-@suite.test
-def the_log_may_have_a_directory_that_is_not_empty():
+def test_the_log_may_have_a_directory_that_is_not_empty():
     with scratch() as folder:
         (folder / "log/lost+found").mkdir(parents=True)
         with running(folder / "d", args=[f"--wal-dir={folder}/log/"]) as server:
@@ -298,8 +278,7 @@ def the_log_may_have_a_directory_that_is_not_empty():
         assert sorted(p.name for p in folder.iterdir()) == ["d", "d.log", "log"]
 
 
-@suite.test
-def version_line_is_etcds_under_etcds_name():
+def test_version_line_is_etcds_under_etcds_name():
     with scratch() as folder:
         os.symlink(ENGRAM, folder / "etcd")
         out = subprocess.run([folder / "etcd", "--version"], capture_output=True, text=True, check=True).stdout
@@ -308,8 +287,7 @@ def version_line_is_etcds_under_etcds_name():
         assert out.startswith("engram Version: "), out
 
 
-@suite.test
-def acknowledged_writes_survive_kills():
+def test_acknowledged_writes_survive_kills():
     rounds = int(os.environ.get("ENGRAM_KILLS", "30"))
     seed = int(os.environ.get("ENGRAM_TEST_SEED", str(random.randrange(1 << 32))))
     print(f"  seed {seed}, {rounds} kills")
@@ -355,8 +333,7 @@ def acknowledged_writes_survive_kills():
                 assert found.get(key + "/twin") == value, f"{key} and its twin differ: half a transaction"
 
 
-@suite.test
-def r03_revision_never_falls_after_a_crash_in_a_compaction_of_deletes():
+def test_r03_revision_never_falls_after_a_crash_in_a_compaction_of_deletes():
     with scratch() as folder, running(folder / "d") as server:
         for i in range(50):
             server.put(f"k{i}", "v")
@@ -366,8 +343,7 @@ def r03_revision_never_falls_after_a_crash_in_a_compaction_of_deletes():
         assert int(server.get("x")["header"]["revision"]) == revision
 
 
-@suite.test
-def r04_a_get_after_compaction_at_a_delete_and_a_restart_is_empty():
+def test_r04_a_get_after_compaction_at_a_delete_and_a_restart_is_empty():
     with scratch() as folder, running(folder / "d") as server:
         server.put("a", "1")
         revision = int(server.ok("/v3/kv/deleterange", {"key": b64("a")})["header"]["revision"])
@@ -377,8 +353,7 @@ def r04_a_get_after_compaction_at_a_delete_and_a_restart_is_empty():
         assert "kvs" not in answer and int(answer["header"]["revision"]) == revision
 
 
-@suite.test
-def r18_a_watch_from_the_compacted_revision_gets_its_delete():
+def test_r18_a_watch_from_the_compacted_revision_gets_its_delete():
     with scratch() as folder, running(folder / "d") as server:
         server.put("a", "1")
         server.ok("/v3/kv/deleterange", {"key": b64("a")})
@@ -390,8 +365,7 @@ def r18_a_watch_from_the_compacted_revision_gets_its_delete():
         assert canceled["canceled"] and canceled["compact_revision"] == "3" and "revision" not in canceled["header"], canceled
 
 
-@suite.test
-def r02_r45_overlapping_puts_and_deletes_are_refused_in_any_order():
+def test_r02_r45_overlapping_puts_and_deletes_are_refused_in_any_order():
     put = {"request_put": {"key": b64("k"), "value": b64("v")}}
 
     def delete(key, end=""):
@@ -410,8 +384,7 @@ def r02_r45_overlapping_puts_and_deletes_are_refused_in_any_order():
         assert status == 200
 
 
-@suite.test
-def r38_leases_at_their_limits():
+def test_r38_leases_at_their_limits():
     with scratch() as folder, running(folder / "d") as server:
         assert server.ok("/v3/lease/grant", {"TTL": 0, "ID": 7})["TTL"] == "2"
         assert server.ok("/v3/lease/grant", {"TTL": -5, "ID": 8})["TTL"] == "2"
@@ -422,8 +395,7 @@ def r38_leases_at_their_limits():
         assert server.call("/v3/kv/put", {"key": b64("a"), "lease": 4711})[1]["message"] == "etcdserver: requested lease not found"
 
 
-@suite.test
-def leases_expire_and_take_their_keys_along():
+def test_leases_expire_and_take_their_keys_along():
     with scratch() as folder, running(folder / "d") as server:
         server.ok("/v3/lease/grant", {"TTL": 5, "ID": 77})
         server.put("leased", "v", lease=77)
@@ -431,15 +403,13 @@ def leases_expire_and_take_their_keys_along():
         assert server.ok("/v3/lease/timetolive", {"ID": 77})["TTL"] == "-1"
 
 
-@suite.test
-def r47_a_transaction_with_an_unknown_lease_leaves_nothing():
+def test_r47_a_transaction_with_an_unknown_lease_leaves_nothing():
     with scratch() as folder, running(folder / "d") as server:
         status, _ = server.call("/v3/kv/txn", {"success": [{"request_put": {"key": b64("a")}}, {"request_put": {"key": b64("b"), "lease": 99}}]})
         assert status == 404 and "kvs" not in server.get("a")
 
 
-@suite.test
-def r48_a_range_at_revision_minus_one_is_the_present_one_in_a_transaction_too():
+def test_r48_a_range_at_revision_minus_one_is_the_present_one_in_a_transaction_too():
     with scratch() as folder, running(folder / "d") as server:
         server.put("a", "1")
         server.ok("/v3/kv/compaction", {"revision": 2})
@@ -447,16 +417,14 @@ def r48_a_range_at_revision_minus_one_is_the_present_one_in_a_transaction_too():
         assert answer["responses"][0]["response_range"]["count"] == "1"
 
 
-@suite.test
-def r50_answers_over_four_megabytes_pass_the_gateway():
+def test_r50_answers_over_four_megabytes_pass_the_gateway():
     with scratch() as folder, running(folder / "d") as server:
         for i in range(5):
             server.put(f"big{i}", "x" * 1000000)
         assert len(server.get("big", "bih")["kvs"]) == 5
 
 
-@suite.test
-def requests_as_large_as_the_flag_allows_pass():
+def test_requests_as_large_as_the_flag_allows_pass():
     def put(server, value):
         return subprocess.run([f"{BIN}/engramctl", f"--endpoints={server.endpoint}", "--command-timeout=300s", f"--max-request-bytes={1 << 28}", "put", "grpc"],
                               input=value, capture_output=True)
@@ -485,8 +453,7 @@ def requests_as_large_as_the_flag_allows_pass():
         assert peak < 500_000, f"{peak} kB to refuse requests"
 
 
-@suite.test
-def r74_no_space_is_raised_and_lifted():
+def test_r74_no_space_is_raised_and_lifted():
     args = ["--quota-backend-bytes=16777216", "--engram-autopilot=false"]
     with scratch() as folder, running(folder / "d", args=args) as server:
         def fill():
@@ -513,8 +480,7 @@ def r74_no_space_is_raised_and_lifted():
         server.put("k", "v")
 
 
-@suite.test
-def r74_with_the_flags_free_pages_are_room_and_the_alarm_lifts_itself():
+def test_r74_with_the_flags_free_pages_are_room_and_the_alarm_lifts_itself():
     args = ["--quota-backend-bytes=16777216", "--engram-autopilot=false", "--engram-quota-counts-live-pages", "--engram-auto-disarm-nospace"]
     with scratch() as folder, running(folder / "d", args=args) as server:
         status = 200
@@ -528,8 +494,7 @@ def r74_with_the_flags_free_pages_are_room_and_the_alarm_lifts_itself():
         wait_for("room", lambda: server.call("/v3/kv/put", {"key": b64("k"), "value": b64("v")})[0] == 200, 60)
 
 
-@suite.test
-def r91_a_bad_body_of_a_watch_is_refused():
+def test_r91_a_bad_body_of_a_watch_is_refused():
     with scratch() as folder, running(folder / "d") as server:
         status, _, body = server.http("POST", "/v3/watch", "not json")
         assert status == 400, (status, body)
@@ -538,8 +503,7 @@ def r91_a_bad_body_of_a_watch_is_refused():
         server.put("still", "there")
 
 
-@suite.test
-def r79_silent_connections_do_not_hurt():
+def test_r79_silent_connections_do_not_hurt():
     with scratch() as folder, running(folder / "d") as server:
         idle = []
         try:
@@ -551,8 +515,7 @@ def r79_silent_connections_do_not_hurt():
                 s.close()
 
 
-@suite.test
-def r13_a_torn_log_tail_is_cut_and_a_flipped_byte_is_refused():
+def test_r13_a_torn_log_tail_is_cut_and_a_flipped_byte_is_refused():
     with scratch() as folder, running(folder / "d", args=["--backend-batch-interval=1h"]) as server:
         for i in range(20):
             server.put(f"k{i}", "v" * 100)
@@ -576,8 +539,7 @@ def r13_a_torn_log_tail_is_cut_and_a_flipped_byte_is_refused():
         assert "crc mismatch" in server.output() and wal.name in server.output(), server.output()[-500:]
 
 
-@suite.test
-def r14_damaged_pages_are_named_and_refused():
+def test_r14_damaged_pages_are_named_and_refused():
     with scratch() as folder, running(folder / "d") as server:
         for i in range(200):
             server.put(f"k{i}", "v" * 500)
@@ -596,8 +558,7 @@ def r14_damaged_pages_are_named_and_refused():
         assert refused > 0
 
 
-@suite.test
-def a_db_without_its_log_and_a_log_without_its_db_are_refused():
+def test_a_db_without_its_log_and_a_log_without_its_db_are_refused():
     with scratch() as folder, running(folder / "d", args=["--snapshot-count=10"]) as server:
         for i in range(40):
             server.put(f"k{i}", "v")
@@ -612,7 +573,3 @@ def a_db_without_its_log_and_a_log_without_its_db_are_refused():
         server.start(wait=False)
         wait_for("the refusal", server.died)
         assert "failed to find database snapshot file (snap: snapshot file doesn't exist)" in server.output()
-
-
-if __name__ == "__main__":
-    sys.exit(suite.main())

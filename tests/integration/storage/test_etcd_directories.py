@@ -1,13 +1,11 @@
-#!/usr/bin/env python3
 """Opens member directories that etcd 3.6 and 3.7 wrote and compares what Engram answers with what etcd answered: before and after a further restart."""
 import json
 import signal
-import sys
 
-from engram_testing import ROOT, Suite, b64, running, scratch, unpack
+import pytest
+from engram_testing import ROOT, b64, running, scratch, unpack
 
 DATA = ROOT / "tests/data/etcd"
-suite = Suite()
 
 
 def keys_of(answer):
@@ -50,27 +48,21 @@ def compare(server, expected):
         assert answer["grantedTTL"] == lease["grantedTTL"] and sorted(answer.get("keys", [])) == sorted(lease.get("keys", [])), f"lease {lease['ID']}: {answer}"
 
 
-def add(case):
-    def test():
-        expected = json.loads((DATA / f"{case}.json").read_text())
-        with scratch() as folder:
-            directory = unpack(DATA / f"{case}.tar.zst", folder / "in")
-            with running(directory, args=["--engram-autopilot=false"] if case == "3.7-nospace" else []) as server:  # it would lift the alarm
-                compare(server, expected)
-                server.restart()
-                compare(server, expected)
-                server.restart(signal.SIGKILL)
-                compare(server, expected)
-                if case != "3.7-nospace":
-                    before = int(server.everything()["header"]["revision"])
-                    assert int(server.put("golden", case)["header"]["revision"]) == before + 1
-    test.__name__ = case
-    suite.test(test)
+CASES = [path.stem for path in sorted(DATA.glob("*.json"))
+         if not path.stem.endswith(("-snapshot", "-auth")) or path.stem.endswith("killed-after-snapshot")]
 
 
-for path in sorted(DATA.glob("*.json")):
-    if not path.stem.endswith(("-snapshot", "-auth")) or path.stem.endswith("killed-after-snapshot"):
-        add(path.stem)
-
-if __name__ == "__main__":
-    sys.exit(suite.main())
+@pytest.mark.parametrize("case", CASES)
+def test_it_serves_what_etcd_served(case):
+    expected = json.loads((DATA / f"{case}.json").read_text())
+    with scratch() as folder:
+        directory = unpack(DATA / f"{case}.tar.zst", folder / "in")
+        with running(directory, args=["--engram-autopilot=false"] if case == "3.7-nospace" else []) as server:  # it would lift the alarm
+            compare(server, expected)
+            server.restart()
+            compare(server, expected)
+            server.restart(signal.SIGKILL)
+            compare(server, expected)
+            if case != "3.7-nospace":
+                before = int(server.everything()["header"]["revision"])
+                assert int(server.put("golden", case)["header"]["revision"]) == before + 1

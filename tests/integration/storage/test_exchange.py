@@ -1,4 +1,3 @@
-#!/usr/bin/env python3
 """Data directories and snapshots change hands between Engram and real etcd servers, in both directions.
 
 A writer works on a directory under load (puts, transactions, deletions, leases, compactions) and is killed at a random moment.
@@ -6,9 +5,7 @@ Then an etcd 3.7.3 and an Engram server each open a copy: both must have everyth
 leases and revision, and the same HashKV at the compacted revision, the newest, and random ones between, before and after one
 more restart. Then the directory passes to the next writer.
 
-  exchange [TEST ...]     ENGRAM_BIN_DIR, ENGRAM_TEST_SEED, ENGRAM_EXCHANGE_ROUNDS (default 1; the longer mode uses more)
-
-Status 77: skipped, the real programs are not there and there is no Go to build them.
+Environment: ENGRAM_TEST_SEED, ENGRAM_EXCHANGE_ROUNDS (default 1; the longer mode uses more)
 """
 import base64
 import http.client
@@ -17,31 +14,26 @@ import os
 import random
 import shutil
 import subprocess
-import sys
 import threading
 from pathlib import Path
 
-from engram_testing import BIN, ENGRAM, ROOT, Server, Suite, b64, scratch, wait_for
+import pytest
+from engram_testing import BIN, ENGRAM, Server, b64, scratch, wait_for
+from rig import program
 
 SEED = int(os.environ.get("ENGRAM_TEST_SEED") or random.SystemRandom().randrange(1 << 32))
 ROUNDS = int(os.environ.get("ENGRAM_EXCHANGE_ROUNDS") or 1)
 OPERATIONS = 250 * ROUNDS
 ENGRAMUTL = f"{BIN}/engramutl"
 HASHES = 20
-suite = Suite()
 programs = {"engram": ENGRAM}
 
 
+@pytest.fixture(autouse=True)
 def find_programs():
+    print(f"ENGRAM_TEST_SEED={SEED}")
     for part, names in (("etcd", ("etcd", "etcdctl", "etcdutl")), ("etcd-last-release", ("etcd-last-release",))):
-        found = subprocess.run([str(ROOT / "tests/interop/fetch"), "--path", part], capture_output=True, text=True)
-        if found.returncode == 77:
-            return found.stdout.strip()
-        if found.returncode:
-            sys.exit(f"fetch {part}: {found.stderr}")
-        for name in names:
-            programs[name] = f"{found.stdout.strip()}/{name}"
-    return None
+        programs.update({name: program(part, name) for name in names})
 
 
 def server_on(kind, folder, **more):
@@ -293,18 +285,15 @@ def pass_along(test, writers, reference_kind="etcd"):
             model, leases = model_of(state)
 
 
-@suite.test
-def directory_from_etcd_to_engram_and_back():
+def test_directory_from_etcd_to_engram_and_back():
     pass_along("etcd first", ["etcd", "engram", "etcd"] * ROUNDS)
 
 
-@suite.test
-def directory_from_engram_to_etcd_and_back():
+def test_directory_from_engram_to_etcd_and_back():
     pass_along("engram first", ["engram", "etcd", "engram"] * ROUNDS)
 
 
-@suite.test
-def directory_from_the_last_release_of_etcd():
+def test_directory_from_the_last_release_of_etcd():
     pass_along("last release first", ["etcd-last-release"] * ROUNDS, "etcd-last-release")
     pass_along("last release, then engram", ["etcd-last-release", "engram"])
 
@@ -365,23 +354,9 @@ def snapshot_changes_hands(writer):
                 server.kill()
 
 
-@suite.test
-def snapshot_from_engram():
+def test_snapshot_from_engram():
     snapshot_changes_hands("engram")
 
 
-@suite.test
-def snapshot_from_etcd():
+def test_snapshot_from_etcd():
     snapshot_changes_hands("etcd")
-
-
-if __name__ == "__main__":
-    # Killed processes lose nothing in memory either, and on a busy disk each of thousands of syncs would be waited for.
-    if "TMPDIR" not in os.environ and os.access("/dev/shm", os.W_OK) and shutil.disk_usage("/dev/shm").free > 2 << 30:
-        os.environ["TMPDIR"] = "/dev/shm"
-    missing = find_programs()
-    if missing:
-        print(missing)
-        sys.exit(77)
-    print(f"ENGRAM_TEST_SEED={SEED}", flush=True)
-    sys.exit(suite.main())
