@@ -227,11 +227,9 @@ class ModelClient final : public client::Client {
     link_.Fill(response->mutable_header());
     if (request.count_only()) return absl::OkStatus();
 
-    // A member may send fewer keys than it was asked for. So some reads outlast a segment.
-    constexpr int kPageKeys = 6;
     for (const auto& [key, value] : link_.cluster().KeysAt(link_.member, revision)) {
       if (key < request.key()) continue;
-      response->set_more(response->kvs_size() == kPageKeys);
+      response->set_more(response->kvs_size() == request.limit());
       if (response->more()) break;
       Fill(key, value, response->add_kvs());
     }
