@@ -17,6 +17,7 @@ from datetime import UTC, datetime
 
 import pytest
 from engram_testing import BIN, wait_for
+from test_storage import Proxy
 from rig import DAMAGED, HOLE, OK, SEED, UNPROVEN, b64, program, rng
 from test_storage import block, unblock
 from test_membership import share_store
@@ -340,3 +341,24 @@ def test_two_histories_on_one_timeline_are_told_apart(new_rig):
         assert run.code in (DAMAGED, UNPROVEN) and "/lost/" not in run.out, str(run)
     assert not (r.folder / "mixed").exists()
     assert not second.restore(newest, "mixed", "--unproven")[1]["proven"]
+
+
+def test_latest_neither_drops_nor_uses_unproven_revisions_unasked(new_rig, cleanup):
+    r = new_rig("engram")
+    proven = max(r.client.put(f"/large/{i}", "v" * 4000) for i in range(1000))
+    r.keeper.ok("backup")
+    link = Proxy(r.member.client_port, rate=64 << 10)  # a minute for the read of the keys
+    cleanup.callback(link.close)
+    r.keeper.configure(endpoints=[f"http://127.0.0.1:{link.port}"])
+    newest = r.client.put("/last", "words")
+    r.keeper.start(wait=False)
+    wait_for("a segment", lambda: list(r.keeper.store().rglob("*.seg.manifest")), seconds=50)
+    r.keeper.kill()
+    r.member.kill()
+
+    assert not r.keeper.fails(UNPROVEN, "get", "/last", "--at", str(newest)).out
+    reports = []
+    for command in offered(r.keeper.fails(UNPROVEN, "restore", "-o", "json", "--data-dir", str(r.folder / "restored"))):
+        reports.append(r.keeper.plain(*command).json)
+        shutil.rmtree(r.folder / "restored")
+    assert [(report["revision"], report["proven"]) for report in reports] == [(proven, True), (newest, False)]
