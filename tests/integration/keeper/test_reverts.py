@@ -17,9 +17,8 @@ from datetime import UTC, datetime
 
 import pytest
 from engram_testing import BIN, wait_for
-from test_storage import Proxy
 from rig import DAMAGED, HOLE, OK, SEED, UNPROVEN, b64, program, rng
-from test_storage import block, unblock
+from test_storage import Proxy, block, unblock
 from test_membership import share_store
 
 FIRST = int(os.environ.get("ENGRAM_REVERT_FIRST", "0"))
