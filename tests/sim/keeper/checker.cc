@@ -539,7 +539,7 @@ void Checker::AfterStep() {
     if (keeper->daemon() == nullptr) continue;
     const agent::Verdict verdict = keeper->daemon()->report().verdict;
     CheckVerdict("a daemon", host, verdict, /*reads_stores_now=*/false);
-    if (keeper->drill_passed() == false && verdict.Protected()) {
+    if (keeper->drill_failed_last() && verdict.Protected()) {
       Fail(8, "a daemon says protected, but its last drill failed");
     }
   }

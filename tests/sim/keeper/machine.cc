@@ -149,6 +149,7 @@ agent::DrillResult Machine::Drill() {
   const agent::DrillResult result{.began = clock.Wall(), .passed = site_.drills_pass};
   // As in production, a drill whose report is lost does not count.
   if (result.passed) StoreDrillReport(result.began).IgnoreError();
+  if (result.passed) ++site_.drills_passed;
   return result;
 }
 
@@ -178,9 +179,9 @@ absl::Status Machine::StoreDrillReport(catalog::Time began) {
 
 void Machine::StartDaemon() {
   if (daemon_ != nullptr) return;
-  drill_passed_.reset();
+  passes_at_failure_.reset();
   const auto drill = [this](const config::Cluster&, agent::Scheduler&) {
-    drill_passed_ = site_.drills_pass;
+    if (!site_.drills_pass) passes_at_failure_ = site_.drills_passed;
     return std::optional(Drill());
   };
   auto created =

@@ -33,6 +33,7 @@ struct Site {
   std::vector<std::unique_ptr<Bucket>> buckets;  // a store's `path` is its index here
   bool stores_have_clocks = false;
   bool drills_pass = true;
+  uint64_t drills_passed = 0;  // on any machine
   bool checking = false;  // time stands still, whatever is slow
   const Plant plant;
 };
@@ -87,8 +88,8 @@ class Machine final : private repository::Backends, private repository::BundleHo
   void Step();
   // Restores nothing. If drills pass, it stores a report for the present set-up.
   agent::DrillResult Drill();
-  // The result of the running daemon's last drill.
-  std::optional<bool> drill_passed() const { return drill_passed_; }
+  // Whether the running daemon's last drill failed, and no keeper's has passed since.
+  bool drill_failed_last() const { return passes_at_failure_ == site_.drills_passed; }
 
   // The machine dies at its `operations`-th operation from now. A power cut also loses what was not
   // synced.
@@ -138,7 +139,7 @@ class Machine final : private repository::Backends, private repository::BundleHo
   uint64_t operations_left_ = 0;  // 0: it will not die
   bool power_cut_ = false;
   std::atomic<bool> dead_ = false;
-  std::optional<bool> drill_passed_;
+  std::optional<uint64_t> passes_at_failure_;
   std::unique_ptr<agent::ClusterAgent> daemon_;
 };
 
