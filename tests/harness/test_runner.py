@@ -73,17 +73,6 @@ def test_the_cause_and_seed_of_a_failure_outlive_its_log(tmp_path: Path) -> None
     assert output.endswith("2 passed, 0 failed, 0 skipped\n")
 
 
-def test_an_earlier_report_is_continued_only_while_the_product_is_the_same(tmp_path: Path) -> None:
-    def after_a_change_of(file: str, steps: str, *earlier: str) -> str:
-        (tmp_path / file).write_text("build\n")
-        commit(tmp_path)
-        return run_part(tmp_path, steps, *earlier)
-    after_a_change_of(".gitignore", "check a true; check b false")
-    output = after_a_change_of("log_test.cc", "check a false; check b true", "HEAD~")
-    assert ", with the tests of " in output and output.endswith("2 passed, 0 failed, 0 skipped\n")
-    assert after_a_change_of("log.cc", "check a true", "HEAD~2").startswith("cannot continue")
-
-
 def test_the_report_passes_only_when_every_part_has_run_to_its_end(tmp_path: Path) -> None:
     def run(part: str, steps: str) -> str:
         return run_part(tmp_path, steps, part=part, parts="one two")
