@@ -367,7 +367,8 @@ TEST(Config, RefusesPoliciesThatCannotHold) {
   EXPECT_THAT(FaultWith("critical", "staging"), HasSubstr("cannot cover a window"));
   EXPECT_OK(Parse(Replaced(Whole(), "critical", "{like: staging, full_every: 5m}"), "k.yaml"));
   // Without an identity, the drills of others count.
-  EXPECT_OK(Parse(Replaced(Whole(), "  identity_file: /etc/engram-keeper/identity\n", ""), "k.yaml"));
+  EXPECT_OK(
+      Parse(Replaced(Whole(), "  identity_file: /etc/engram-keeper/identity\n", ""), "k.yaml"));
 }
 
 TEST(Config, RefusesTwoClustersOfOneNameAndWarnsOfSharedEndpoints) {
