@@ -130,7 +130,7 @@ def test_prune_keeps_the_only_bundle_of_another_host(new_rig):
     assert [path.read_text() for path in (r.folder / "out").rglob("host.txt")] == ["of a"]
 
 
-def test_an_escape_in_a_suspect_prefix_is_printed_as_text(new_rig):
+def test_an_escape_in_a_suspect_prefix_is_never_printed(new_rig):
     r = new_rig("engram", segment=0, cluster_more=KEEP_ONE)
     prefix = "/x\x1b[2J\nforged/y/"
     for i in range(30):
@@ -139,7 +139,7 @@ def test_an_escape_in_a_suspect_prefix_is_printed_as_text(new_rig):
     r.client.delete(prefix, prefix[:-1] + "0")
     runs = [r.keeper.fails(UNPROVEN, "backup"), r.keeper.fails(UNPROVEN, "status", "--check"), r.keeper.fails(UNSAFE, "prune", "--yes")]
     for run in runs:
-        assert "\\x1b[2J" in run.out + run.err, run
+        assert "all 30 keys are gone" in run.out + run.err and "forged" not in run.out + run.err, run
     runs += [r.keeper.run(*words) for words in (["prune"], ["list"], ["windows"], ["describe", name], ["get", "/a"], ["plan"], ["changes"],
                                                 ["restore", "--data-dir", str(r.folder / "restored")], ["accept"])]
     for run in runs:

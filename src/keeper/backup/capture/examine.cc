@@ -58,7 +58,7 @@ class StateWalk {
       current_ = revision;
     }
     if (record.revision.tombstone || record.value.empty()) {
-      rows_.Delete(record.user_key);
+      rows_.Apply(events::LiveRows::DeletionOf(record.user_key));
     } else {
       rows_.Put(record.user_key, record.value);
     }

@@ -86,7 +86,7 @@ absl::StatusOr<uint64_t> StateOfDb(base::Files& files, base::Clock& clock, const
   events::LiveRows rows;
   RETURN_IF_ERROR(snapshot::ForEachRecord(*db->BeginRead(), [&](const snapshot::KeyRecord& record) {
     if (record.revision.tombstone || record.value.empty()) {
-      rows.Delete(record.user_key);
+      rows.Apply(events::LiveRows::DeletionOf(record.user_key));
     } else {
       rows.Put(record.user_key, record.value);
     }
