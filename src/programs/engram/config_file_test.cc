@@ -1,5 +1,5 @@
-// Configuration files as people save them. tests/integration/programs/test_config_file.py compares with
-// etcd.
+// Configuration files as people save them. tests/integration/programs/test_config_file.py compares
+// with etcd.
 #include <fmt/format.h>
 
 #include <string>
