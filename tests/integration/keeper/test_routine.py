@@ -97,9 +97,14 @@ def test_a_drill_that_failed_on_another_node_is_repeated(new_keeper: NewKeeper, 
         keeper.configure(stores=[store], sign=one.sign, recipients=one.recipients, identity=one.identity)
     one.start()
     wait_for("the first drill", lambda: one.metric("tested") == 1)
+    one.stop()
+    # As if it had stopped before it saw that its drill counts.
+    record = one.state_dir / "clusters/prod/drill.json"
+    record.write_text(json.dumps({**json.loads(record.read_text()), "repetitions": 1}))
     assert two.run("drill", "run", "--server", "/bin/false").code != 0
     assert "the last drill failed" in risks(one)
-    restart(one, 600)
+    shift_clock(one, 600)
+    one.start()
     wait_for("the next drill", lambda: "a drill passed" in one.log())
     assert "drill" not in risks(one)
 

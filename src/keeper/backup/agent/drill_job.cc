@@ -79,8 +79,12 @@ base::Duration DrillJob::Step() {
 
 bool DrillJob::PauseIsOver(const Verdict& verdict, const StoreSummary& stores,
                            catalog::Time now) const {
+  // A failure after this keeper's drill has passed is a new fault, with a back-off of its own.
+  const bool failed_since = verdict.drill.has_value() && !verdict.drill->passed &&
+                            record_.last.has_value() && record_.last->passed;
+  const int repetitions = failed_since ? 0 : record_.repetitions;
   base::Duration pause = kRepeatDrillAfter;
-  for (int i = 0; i < record_.repetitions && pause < context_.cluster.drill.every; ++i) {
+  for (int i = 0; i < repetitions && pause < context_.cluster.drill.every; ++i) {
     pause *= kRepeatDrillFactor;
   }
   pause = std::min(pause, context_.cluster.drill.every);
@@ -143,6 +147,7 @@ void DrillJob::Run(const StoreSummary& stores) {
 // The pause grows until no drill is needed. So other keepers repeat this one first: the fault may
 // be this host's.
 void DrillJob::Record(const DrillResult& result) {
+  if (!result.passed && record_.last.has_value() && record_.last->passed) record_.repetitions = 0;
   record_.last = result;
   record_.running_since.reset();
   ++record_.repetitions;
