@@ -254,7 +254,11 @@ absl::Status VerifyReceivedDb(const MemberOptions& options, const std::string& p
 }
 
 absl::Status SalvageDb(const MemberOptions& options) {
-  return base::Annotate(Salvage(options), "cannot salvage " + PathsOf(options).db);
+  const absl::Status salvaged = Salvage(options);
+  // Without its fault, which may be that of the discarded result: the supervisor must not act on
+  // it.
+  return base::Annotate(absl::Status(salvaged.code(), salvaged.message()),
+                        "cannot salvage " + PathsOf(options).db);
 }
 
 }  // namespace member
