@@ -41,6 +41,11 @@ class BulkArchive final : public capture::ArchiveSink {
     return absl::OkStatus();
   }
   void Seen(const capture::WholeRevision&, uint64_t) override {}
+  void KeysRead(const capture::States&, const capture::ArchivePosition&) override {}
+  absl::Status Witness(const catalog::Witness&) override {
+    return absl::InternalError("a segment left before the keys were read, and there is no log");
+  }
+  void Rights(uint64_t) override {}
   void Watched(const capture::ArchivePosition& position, base::Duration) override {
     position_ = position;
   }
