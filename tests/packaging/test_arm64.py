@@ -63,7 +63,8 @@ def test_the_storage_unit_tests_pass(layer: str) -> None:
 
 
 def test_etcds_golden_directories_open(tmp_path: Path) -> None:
-    run(sys.executable, "-m", "pytest", ROOT / "tests/integration/storage/test_etcd_directories.py", env={**os.environ, "ENGRAM_BIN_DIR": str(emulated(tmp_path))})
+    run(sys.executable, "-m", "pytest", ROOT / "tests/integration/storage/test_etcd_directories.py",
+        env={**os.environ, "ENGRAM_BIN_DIR": str(emulated(tmp_path))})
 
 
 def test_the_keepers_golden_stores_restore(tmp_path: Path) -> None:

@@ -24,7 +24,8 @@ NOT_RUN = [line for line in read("tests/integration/commands_not_run.txt").split
 
 # Commands that run until they are stopped, and what they print once they work.
 SERVERS = {r"engram-keeper run": '"level":"info"',
-           r"engram-keeper ui|scripts/demo --dashboard": "The dashboard is at", r"engram-keeper sandbox": "serves revision", r"engram gateway": "ready to proxy",
+           r"engram-keeper ui|scripts/demo --dashboard": "The dashboard is at", r"engram-keeper sandbox": "serves revision",
+           r"engram gateway": "ready to proxy",
            r"engram .*--discovery-srv": "ready to serve client requests", r"engram .*--discovery-token": "waiting for peers from discovery service"}
 
 

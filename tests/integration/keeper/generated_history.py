@@ -161,7 +161,8 @@ class Fleet(Keeper):
             "state_dir": str(self.state_dir), "listen": f"127.0.0.1:{self.port}", "stores": [{**self.stores[0], "name": "disk"}],
             "encryption": {"recipients": self.recipients, **({"identity_file": str(self.identity)} if self.identity else {})},
             "signing_key_file": str(self.sign), "dashboard": {"listen": f"127.0.0.1:{self.dashboard_port}", "token_file": str(self.folder / "token")},
-            "clusters": [{"name": name, "endpoints": [member.url], "policy": policy, "drill": {"every": "never", "server": ENGRAM}, "verify": {"every": "never"}}
+            "clusters": [{"name": name, "endpoints": [member.url], "policy": policy, "drill": {"every": "never", "server": ENGRAM},
+                          "verify": {"every": "never"}}
                          for name, member in self.members.items()]}))
 
     def close(self):
