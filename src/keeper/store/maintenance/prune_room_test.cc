@@ -84,7 +84,7 @@ TEST_F(PruningRoomTest, OtherReasonsToStopStillHold) {
   Add(Kind::kFull, 2);
   known().findings.push_back({.what = "a gap"});
   EXPECT_EQ(Freed(), 0u);
-  EXPECT_EQ(a_->calls, Names());
+  EXPECT_EQ(a_->calls, Names{"List prod=setup/retention/"});
 }
 
 TEST_F(PruningRoomTest, FreesOneFolderInEachRun) {
