@@ -72,8 +72,9 @@ TEST_F(DecideJournalTest, TheSameActionIsResumedWithinAnHour) {
     EXPECT_EQ(plan_.journal.to, one.to);
     EXPECT_EQ(plan_.journal.began, earlier.began);
     EXPECT_EQ(plan_.journal.set_aside, earlier.set_aside);
-    EXPECT_EQ(plan_.journal.point, one.action == Action::kRollBack ? "80" : "");
-    EXPECT_EQ(plan_.journal.timeline, one.action == Action::kRollBack ? "s" : "");
+    // A restore that has set writes aside keeps its point, as a rollback does.
+    EXPECT_EQ(plan_.journal.point, one.action == Action::kRepair ? "" : "80");
+    EXPECT_EQ(plan_.journal.timeline, one.action == Action::kRepair ? "" : "s");
 
     request_.now += kInstant;
     EXPECT_FALSE(Planned().resumed);

@@ -392,6 +392,9 @@ TEST_F(DecideTest, AWipedHostGetsTheKeysThatTheOthersHaveBundledSince) {
     Bundle& one = seen_.known.bundles[i];
     one.taken = std::chrono::hours(hour);
     one.setup.api_server = ApiServer{.encryption_config = "/e.json"};
+    one.files["/etc/kubernetes/manifests/kube-apiserver.yaml"].content =
+        "kind: Pod\nspec:\n  containers:\n  - command:\n    - kube-apiserver\n"
+        "    - --encryption-provider-config=/e.json\n";
     one.files["/e.json"].content =
         R"({"resources": [{"resources": ["secrets"], "providers": [{"aescbc": ")" + key + "\"}]}]}";
     one.files[account].content = signer;
