@@ -199,7 +199,8 @@ def test_a_planned_change_of_the_leader_fails_no_call(change, cluster):
 
 def start_in_connection_order(cluster):
     """Returns the leader and its followers, of which the first has been connected longest."""
-    cluster.start_new(3, args=STEADY)
+    # With the check at start, the leader takes the restarted follower for unverified until its next heartbeat, and prefers the other.
+    cluster.start_new(3, args=[*STEADY, "--engram-autopilot=false"])
     leader, followers = cluster.leader(), cluster.followers()
     followers[1].stop()
     wait_for("the leader to miss a member", lambda: leader.active_peers() == 1)
