@@ -34,7 +34,7 @@ struct Site {
   bool stores_have_clocks = false;
   bool drills_pass = true;
   uint64_t drills_passed = 0;  // on any machine
-  bool checking = false;  // time stands still, whatever is slow
+  bool checking = false;       // time stands still, whatever is slow
   const Plant plant;
 };
 
