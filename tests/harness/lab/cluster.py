@@ -17,7 +17,7 @@ PROGRAMS = ("engram", "engramctl", "engramutl", "engram-keeper")
 KUBEADM_ETCD = "localhost/k8s/etcd:3.6.5-0"  # what kubeadm 1.34.3 installs
 NEWEST_ETCD = "localhost/k8s/etcd:3.7.3-0"
 ENCRYPTION_FILE = "/etc/kubernetes/encryption/config.yaml"
-ETCDCTL = ("engramctl --endpoints=https://127.0.0.1:2379 --cacert=/etc/kubernetes/pki/etcd/ca.crt "
+ETCDCTL = ("/opt/lab/engramctl --endpoints=https://127.0.0.1:2379 --cacert=/etc/kubernetes/pki/etcd/ca.crt "
            "--cert=/etc/kubernetes/pki/etcd/healthcheck-client.crt --key=/etc/kubernetes/pki/etcd/healthcheck-client.key")
 PATIENCE_SECONDS = 600  # a kubelet waits for up to five minutes before it restarts a container
 
@@ -29,10 +29,10 @@ def new_encryption_key(name):
 class Lab:
     """`nodes` are the hosts of the control plane. Every host has Engram's programs from `bin_dir`, and the images of Engram and etcd.
 
-    Hosts get the first of `versions` of Kubernetes; the others are for upgrades."""
+    With `has_engram=False` they have nothing of Engram. Hosts get the first of `versions` of Kubernetes; the others are for upgrades."""
 
-    def __init__(self, network, bin_dir=BIN, versions=(KUBERNETES_VERSION,)):
-        self.network, self.nodes = network, []
+    def __init__(self, network, bin_dir=BIN, versions=(KUBERNETES_VERSION,), has_engram=True):
+        self.network, self.nodes, self.has_engram = network, [], has_engram
         self.version = versions[0]
         self.encryption_keys = [new_encryption_key("key1")]
         self.files = network.files / "files"  # /opt/lab on the hosts
@@ -42,11 +42,12 @@ class Lab:
         for version in versions:
             network.add_kubernetes(version)
             self.add_image(f"kubernetes-{version}", images.kubernetes_image(version))
-        self.engram_image, archive = images.engram_image(bin_dir, "server-image")
-        self.add_image("engram-server", archive)
-        self.keeper_image, archive = images.engram_image(bin_dir)
-        self.add_image("engram", archive)
-        for program in PROGRAMS:
+        if has_engram:
+            self.engram_image, archive = images.engram_image(bin_dir, "server-image")
+            self.add_image("engram-server", archive)
+            self.keeper_image, archive = images.engram_image(bin_dir)
+            self.add_image("engram", archive)
+        for program in PROGRAMS if has_engram else ["engramctl"]:
             subprocess.run(["strip", "-o", self.files / program, Path(bin_dir, program)], check=True)  # each host has a copy in memory
 
     def add_image(self, name, archive):
@@ -58,8 +59,9 @@ class Lab:
 
     def install(self, host, archives="*"):
         """Gives a host with an empty disk its packages, and the images whose names match `archives`."""
+        if self.has_engram:
+            host.sh(f"install -t /usr/local/bin /opt/lab/{{{','.join(PROGRAMS)}}}")
         host.sh(f"""ln -s {self.version}/bin /opt/kubernetes/bin
-                    install -t /usr/local/bin /opt/lab/{{{",".join(PROGRAMS)}}}
                     until ctr version &>/dev/null; do sleep 0.2; done
                     for image in /opt/lab/{archives}.tar; do ctr -n k8s.io images import "$image"; done""")
         return host
@@ -72,8 +74,8 @@ class Lab:
     def create(self, server="engram", count=3, request_timeout="1m", autopilot=False, hosts=()):
         """`kubeadm init` and `kubeadm join`, on Engram or on the etcd that kubeadm installs. It takes `hosts`, or `count` new ones."""
         first, *others = hosts or [self.new_host() for _ in range(count)]
-        repository, tag = self.engram_image.split("/etcd:")
-        etcd = {"imageRepository": repository, "imageTag": tag} if server == "engram" else {"imageTag": KUBEADM_ETCD.split(":")[1]}
+        repository, tag = (self.engram_image if server == "engram" else KUBEADM_ETCD).split("/etcd:")
+        etcd = {"imageRepository": repository, "imageTag": tag} if server == "engram" else {"imageTag": tag}
         if autopilot:
             etcd["extraArgs"] = [{"name": "engram-cluster-record", "value": "/etc/kubernetes/pki/etcd/cluster-record"}]
         elif server == "engram":
