@@ -3,6 +3,8 @@
 
 #include <fmt/format.h>
 
+#include <algorithm>
+
 #include "commands.h"
 #include "large_buffers.h"
 #include "ops/forks.h"
@@ -30,24 +32,33 @@ constexpr FlagSpec kChangesFlags[] = {
     kTimelineFlag,
 };
 
+std::string ChangeLine(std::string_view time, std::string_view change, const std::string& what) {
+  return fmt::format("{:<20}  {:<7}  {}\n", time, change, text::Escape(what));
+}
+
+std::string ChangeEntryText(const changes::CommandTarget& target, const changes::Entry& entry) {
+  std::string out =
+      ChangeLine(TimeText(entry.first_time), changes::ActionName(entry.action),
+                 changes::WhatOf(entry) + (entry.detail.empty() ? "" : ": " + entry.detail));
+  // Deletions, and upgrades that went wrong, are what people look for.
+  const bool upgrade = entry.action == changes::Action::kChanged &&
+                       (entry.of_release || entry.detail.find("image ") != std::string::npos);
+  if (entry.action != changes::Action::kDeleted && !upgrade) return out;
+  const std::string command = changes::UndoCommand(target, entry);
+  const bool shows = command.starts_with("engram-keeper export");
+  return out + ChangeLine("", "", (shows ? "show: " : "undo: ") + command);
+}
+
 std::string ChangesText(const history::ChangesResult& result) {
-  const auto line = [](std::string_view time, std::string_view change, const std::string& what) {
-    return fmt::format("{:<20}  {:<7}  {}\n", time, change, text::Escape(what));
-  };
-  const changes::Folded& folded = result.folded;
-  std::string out = folded.entries.empty() ? "No changes.\n" : line("TIME", "CHANGE", "WHAT");
-  for (const changes::Entry& entry : folded.entries) {
-    out += line(TimeText(entry.first_time), changes::ActionName(entry.action),
-                changes::WhatOf(entry) + (entry.detail.empty() ? "" : ": " + entry.detail));
-    // Deletions, and upgrades that went wrong, are what people look for.
-    const bool upgrade = entry.action == changes::Action::kChanged &&
-                         (entry.of_release || entry.detail.find("image ") != std::string::npos);
-    if (entry.action != changes::Action::kDeleted && !upgrade) continue;
-    const std::string command = changes::UndoCommand(result.target, entry);
-    out +=
-        line("", "", (command.starts_with("engram-keeper export") ? "show: " : "undo: ") + command);
+  const bool none =
+      std::ranges::all_of(result.parts, [](const auto& part) { return part.entries.empty(); });
+  std::string out = none ? "No changes.\n" : ChangeLine("TIME", "CHANGE", "WHAT");
+  for (const history::ChangesResult::Part& part : result.parts) {
+    for (const changes::Entry& entry : part.entries) out += ChangeEntryText(part.target, entry);
+    if (part.break_before.has_value()) out += "-- " + history::BreakText(*part.break_before) + "\n";
   }
 
+  const changes::Folded& folded = result.totals;
   if (folded.omitted > 0) {
     out +=
         fmt::format("({} earlier changes not shown; raise --limit, or try --deleted or --until)\n",

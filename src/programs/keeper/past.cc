@@ -4,13 +4,15 @@
 #include <fmt/format.h>
 
 #include <algorithm>
-#include <limits>
+#include <map>
 #include <optional>
+#include <sstream>
 #include <utility>
 
 #include "base/status.h"
 #include "commands.h"
 #include "history/versions.h"
+#include "history/whole_history.h"
 #include "kube/yaml_text.h"
 #include "large_buffers.h"
 #include "object_flags.h"
@@ -57,7 +59,7 @@ constexpr FlagSpec kHistoryFlags[] = {
      .type = FlagType::kUint,
      .default_value = "100",
      .help = "of an object, show this many of the newest changes"},
-    {.name = "until", .type = FlagType::kUint, .help = "leave out the changes after this revision"},
+    {.name = "until", .help = "leave out the changes after this time or revision"},
     {.name = "all", .type = FlagType::kBool, .help = "also list an object's status updates"},
     {.name = "show",
      .type = FlagType::kStringList,
@@ -221,62 +223,99 @@ std::string WhenText(const history::HistoryEntry& entry) {
   return fmt::format("{} to {}", TimeText(seen.from), TimeText(seen.to));
 }
 
-std::string KeyHistoryText(const Session& session, const history::HistoryResult& result) {
-  std::vector<std::vector<std::string>> rows = {{"REVISION", "TIME", "CHANGE", "SIZE", "BY LEASE"}};
+std::string BreaksText(const history::HistoryEntry& entry) {
+  std::string out;
+  for (const history::Break& one : entry.breaks_after)
+    out += "-- " + history::BreakText(one) + "\n";
+  return out;
+}
+
+// A table with lines of their own for breaks in history.
+class HistoryTable {
+ public:
+  explicit HistoryTable(std::vector<std::string> titles) : rows_{std::move(titles)} {}
+
+  void AddRow(std::vector<std::string> cells) { rows_.push_back(std::move(cells)); }
+  void AddBreaksAfter(const history::HistoryEntry& entry) {
+    below_[rows_.size() - 1] += BreaksText(entry);
+  }
+  std::string Text() {
+    std::istringstream table(Table(rows_));
+    std::string out;
+    size_t row = 0;
+    for (std::string line; std::getline(table, line);) out += line + "\n" + below_[row++];
+    return out;
+  }
+
+ private:
+  std::vector<std::vector<std::string>> rows_;
+  std::map<size_t, std::string> below_;
+};
+
+// What follows the last entry, if a break does.
+std::string AbsenceText(const history::HistoryEntry& last) {
+  return last.breaks_after.empty() ? "" : "(the backups hold no version of it after that)\n";
+}
+
+std::string KeyHistoryText(const changes::CommandTarget& target,
+                           const history::HistoryResult& result) {
+  HistoryTable table({"REVISION", "TIME", "CHANGE", "SIZE", "BY LEASE"});
   for (const history::HistoryEntry& entry : result.entries) {
     const restore::Change& change = entry.change;
-    rows.push_back({std::to_string(change.revision),
-                    change.deleted ? WhenText(entry) : TimeText(change.seen.to),
-                    history::ChangeName(change), change.deleted ? "" : SizeText(change.bytes),
-                    change.lease == 0 ? "" : fmt::format("{:x}", change.lease)});
+    table.AddRow({std::to_string(change.revision),
+                  change.deleted ? WhenText(entry) : TimeText(change.seen.to),
+                  history::ChangeName(change), change.deleted ? "" : SizeText(change.bytes),
+                  change.lease == 0 ? "" : fmt::format("{:x}", change.lease)});
+    table.AddBreaksAfter(entry);
   }
   const history::HistoryEntry& last = result.entries.back();
-  if (!last.change.deleted || last.point_before == 0) return Table(rows);
-  changes::CommandTarget target = ops::TargetOf(session.context());
-  if (const std::string& timeline = session.flags().String("timeline"); !timeline.empty()) {
-    target.flags.insert(target.flags.end(), {"--timeline", timeline});
-  }
-  return Table(rows) + fmt::format("`{} --at {} {}{}` shows what was deleted\n",
-                                   changes::CommandLine(target, "get", ""), last.point_before,
-                                   result.key.starts_with('-') ? "-- " : "",
-                                   text::ShellQuote(result.key));
+  if (!last.change.deleted || last.point_before == 0) return table.Text() + AbsenceText(last);
+  return table.Text() + fmt::format("`{} --at {} {}{}` shows what was deleted\n",
+                                    changes::CommandLine(target, "get", ""), last.point_before,
+                                    result.key.starts_with('-') ? "-- " : "",
+                                    text::ShellQuote(result.key));
 }
 
 std::string VersionsText(const engramctl::FlagSet& flags, const history::HistoryResult& result) {
   std::string diffs;
-  std::vector<std::vector<std::string>> rows = {{"REVISION", "TIME", "CHANGE", "BY", "WHAT"}};
-  size_t folded = 0;
-  for (const history::HistoryEntry& entry : result.entries) {
-    if (entry.routine && !flags.Bool("all")) {
-      ++folded;
-      continue;
-    }
+  HistoryTable table({"REVISION", "TIME", "CHANGE", "BY", "WHAT"});
+  const auto add = [&](const history::HistoryEntry& entry) {
     const restore::Change& change = entry.change;
     const std::string lacking =
         entry.skipped == 0
             ? ""
             : fmt::format(" (after {} that the backups lack)",
                           text::Counted(static_cast<uint64_t>(entry.skipped), "version"));
-    rows.push_back({std::to_string(change.revision), WhenText(entry), history::ChangeName(change),
-                    entry.manager, entry.summary + lacking});
+    table.AddRow({std::to_string(change.revision), WhenText(entry), history::ChangeName(change),
+                  entry.manager, entry.summary + lacking});
     diffs += fmt::format("revision {}, {}: {}{}{}{}\n{}\n", change.revision, WhenText(entry),
                          history::ChangeName(change), entry.manager.empty() ? "" : " by ",
                          text::Escape(entry.manager), lacking, entry.diff);
+  };
+  size_t folded = 0;
+  for (const history::HistoryEntry& entry : result.entries) {
+    if (entry.routine && !flags.Bool("all")) {
+      ++folded;
+    } else {
+      add(entry);
+    }
+    table.AddBreaksAfter(entry);
+    diffs += BreaksText(entry);
   }
-  std::string out = flags.Bool("diff") ? diffs : Table(rows);
+  std::string out =
+      (flags.Bool("diff") ? diffs : table.Text()) + AbsenceText(result.entries.back());
   if (folded == 0) return out;
   return out +
          fmt::format("({} not shown; --all shows them)\n", text::Counted(folded, "status update"));
 }
 
-std::string ObjectHistoryText(const Session& session, const history::HistoryResult& result,
-                              const kube::ObjectKey& key) {
+std::string ObjectHistoryText(const Session& session, changes::CommandTarget target,
+                              const history::HistoryResult& result, const kube::ObjectKey& key) {
   std::string out = VersionsText(session.flags(), result);
   const history::HistoryEntry& last = result.entries.back();
   if (!last.change.deleted) return out;
 
-  changes::CommandTarget target = ops::TargetOf(session.context());
-  for (const char* flag : {"timeline", "encryption-config", "etcd-prefix"}) {
+  for (const char* flag : {"encryption-config", "etcd-prefix"}) {
     if (session.flags().Changed(flag))
       target.flags.insert(target.flags.end(),
                           {fmt::format("--{}", flag), session.flags().String(flag)});
@@ -332,24 +371,22 @@ int RunHistory(const Invocation& invocation) {
   if (!backups.ok()) return Fail(backups.status());
   ops::FollowOneHistory(context, flags.String("timeline"), &*backups);
   const bool shows = flags.Changed("show") && !flags.List("show").empty();
-  const auto result = history::History(
-      context, *backups,
-      {.name = session.words[0],
-       .ns = NamespaceOnCommandLine(flags),
-       .timeline = flags.String("timeline"),
-       .until = flags.Changed("until")
-                    ? static_cast<int64_t>(std::min<uint64_t>(flags.Uint("until"),
-                                                              std::numeric_limits<int64_t>::max()))
-                    : 0,
-       .limit = flags.Uint("limit"),
-       .with_diffs = flags.Bool("diff"),
-       .options = ObjectOptionsOf(flags)});
+  const auto result = history::WholeHistory(context, *backups,
+                                            {.name = session.words[0],
+                                             .ns = NamespaceOnCommandLine(flags),
+                                             .limit = flags.Uint("limit"),
+                                             .with_diffs = flags.Bool("diff"),
+                                             .options = ObjectOptionsOf(flags)},
+                                            flags.String("timeline"),
+                                            flags.Changed("until") ? flags.String("until") : "");
   if (!result.ok()) return Fail(result.status());
   if (shows) return ShowVersions(session, *backups, result->object);
   Print(session, history::ToJson(*result), [&]() -> std::string {
     if (result->entries.empty()) return "";
-    return result->object.has_value() ? ObjectHistoryText(session, *result, *result->object)
-                                      : KeyHistoryText(session, *result);
+    const changes::CommandTarget target = history::InTimeline(
+        ops::TargetOf(context), backups->inventory(), result->entries.back().timeline);
+    return result->object.has_value() ? ObjectHistoryText(session, target, *result, *result->object)
+                                      : KeyHistoryText(target, *result);
   });
   return Fail(result->outcome);
 }

@@ -162,6 +162,9 @@ def test_an_earlier_timeline_is_searched_and_does_not_stick(site):
     assert "Before a break in history" in site.show("object", key=WEB)
     assert "deployment/web" in runs(keeper, page.locator(".command code").first.text_content())
 
+    assert re.search(r"Break in history: the backups go from revision \d+ .*image web:1\.", site.show("changes"), re.S)
+    assert "--timeline" in page.locator(".command code").first.text_content()
+
     follow(page, tab(page, "Backups"), "backups-of-two-timelines")
     follow(page, page.get_by_role("group", name="Snapshots").get_by_role("link").first, "newest-snapshot")
     assert f"--to {last} " in ask(page, earlier)

@@ -2,12 +2,14 @@
 import json
 import re
 import shlex
+import subprocess
 import zlib
 
 import pytest
 import yaml
 from generated_history import Workload, deployment, kube_object, secret
-from rig import HOLE, OK, UNSAFE, USAGE, b64
+from harness import programs
+from rig import HOLE, OK, UNSAFE, USAGE, b64, wait_for
 
 
 def test_any_version_is_shown_whole_or_against_any_other(new_rig):
@@ -143,20 +145,29 @@ def test_the_middle_change_of_three_managers_is_reverted_on_a_real_api_server(me
 
     def release(number):
         spec = json.loads(deployment("default", "web", number)[1])["spec"]
-        return apply("helm", selector=spec["selector"], template=spec["template"])
+        (tmp_path / "chart/templates").mkdir(parents=True, exist_ok=True)
+        (tmp_path / "chart/Chart.yaml").write_text(f"{{apiVersion: v2, name: web, version: 1.0.{number}}}")
+        (tmp_path / "chart/templates/web.yaml").write_text(yaml.safe_dump(
+            {"apiVersion": "apps/v1", "kind": "Deployment", "metadata": {"name": "web"}, "spec": {name: spec[name] for name in ("selector", "template")}}))
+        subprocess.run([programs.helm(), "--kubeconfig", api_server.kubeconfig, "upgrade", "--install", "web", tmp_path / "chart"],
+                       check=True, env={"HOME": str(tmp_path)})
+        return json.loads(api_server.kubectl("get", "deploy/web", "-o", "json"))
 
     release(1)
     middle = release(2)["metadata"]["resourceVersion"]
-    api_server.kubectl("set", "env", "deploy/web", "A=1")
-    keeper.archived(int(apply("controller", minReadySeconds=5)["metadata"]["resourceVersion"]))
+    apply("kubectl", minReadySeconds=5, template={"spec": {"containers": [{"name": "web", "env": [{"name": "A", "value": "1"}]}]}})
+    api_server.start_controllers("--controllers=deployment-controller")
+    wait_for("the controller", lambda: '"observedGeneration": 3' in api_server.kubectl("get", "deploy/web", "-o", "json"))
+    keeper.archived(int(member.put("/last", "")["header"]["revision"]))
 
     keeper.ok("undelete", "deploy/web", "--revert", "--change", middle, "--kubeconfig", str(api_server.kubeconfig), "--yes")
     spec = json.loads(api_server.kubectl("get", "deploy/web", "-o", "json"))["spec"]
     (container,) = spec["template"]["spec"]["containers"]
     assert (container["image"], container["env"], spec["minReadySeconds"]) == ("web:1.1", [{"name": "A", "value": "1"}], 5)
     keeper.archived(int(release(3)["metadata"]["resourceVersion"]))  # without a conflict
-    assert [one.get("manager") for one in keeper.json("history", "deploy/web")] == [
-        "helm", "helm", "kubectl-set", "controller", "engram-keeper-undelete", None, "helm"]
+    versions = keeper.json("history", "deploy/web")
+    assert [one.get("manager") for one in versions if not one.get("routine")] == ["helm", "helm", "kubectl", "engram-keeper-undelete", "helm"]
+    assert {one.get("manager") for one in versions if "status" in one["summary"]} == {"kube-controller-manager"}
 
 
 def compressed(plain):

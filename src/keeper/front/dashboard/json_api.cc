@@ -243,28 +243,23 @@ bool IsOneUpdate(const history::HistoryEntry& entry) {
 
 absl::StatusOr<Json> GetHistory(const Call& call) {
   call.WarnOfUnreadStores();
-  history::HistoryRequest request{.name = call.Text("key"),
-                                  .timeline = call.Text("timeline"),
-                                  .limit_keys = true,
-                                  .with_diffs = true};
+  history::HistoryRequest request{.name = call.Text("key"), .limit_keys = true, .with_diffs = true};
   ASSIGN_OR_RETURN(request.object, ObjectOfCall(call));
   ASSIGN_OR_RETURN(request.until, call.Revision("until"));
   ASSIGN_OR_RETURN(const size_t limit, call.Number("limit", kVersionsByDefault));
   request.limit = std::min(limit, kVersionsMax);
+  ASSIGN_OR_RETURN(const catalog::Timeline timeline,
+                   history::FindTimeline(call.backups, call.Text("timeline")));
   ASSIGN_OR_RETURN(history::HistoryResult history,
-                   history::History(call.context, call.backups, request));
+                   history::History(call.context, call.backups, request, timeline));
   if (history.entries.size() > request.limit) {
     history.more = true;
     history.entries.erase(history.entries.begin(),
                           history.entries.end() - static_cast<std::ptrdiff_t>(request.limit));
   }
 
-  changes::CommandTarget target = call.Target();
-  const std::vector<catalog::Timeline>& timelines = call.backups.inventory().timelines;
-  if (!request.timeline.empty() && !timelines.empty() &&
-      request.timeline != timelines.back().Name()) {
-    target.flags.insert(target.flags.end(), {"--timeline", request.timeline});
-  }
+  const changes::CommandTarget target =
+      history::InTimeline(call.Target(), call.backups.inventory(), timeline);
   Json out = {{"name", changes::NameOf(history.key)},
               {"versions", ToJson(history)},
               {"more", history.more}};

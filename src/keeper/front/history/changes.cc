@@ -13,6 +13,7 @@
 
 #include "base/status.h"
 #include "base/time_text.h"
+#include "catalog/timetable.h"
 #include "config/units.h"
 #include "history/context.h"
 #include "history/objects.h"
@@ -87,42 +88,43 @@ std::function<bool(const kube::ObjectKey&)> ChangeFilter(const Context& context,
   };
 }
 
-absl::StatusOr<catalog::Timeline> TimelineOfChanges(const Context& context,
-                                                    const catalog::Inventory& inventory,
-                                                    const ChangesRequest& request,
-                                                    const ChangeRange& range) {
-  ASSIGN_OR_RETURN(const std::optional<catalog::Timeline> named, ParseTimeline(request.timeline));
-  const std::vector<catalog::Timeline> timelines = catalog::TimelinesOf(inventory);
-  if (named.has_value()) {
-    if (std::ranges::count(timelines, *named) > 0) return *named;
-    return Failure(kGap, fmt::format("no timeline {}; `windows` shows them", named->Name()));
-  }
-  if (timelines.empty()) return Failure(kGap, "there are no backups yet");
-
-  std::optional<catalog::Timeline> chosen;
-  for (auto timeline = timelines.rbegin(); timeline != timelines.rend(); ++timeline) {
-    if (std::ranges::none_of(changes::ArchivedPieces(inventory, *timeline),
-                             [&](const catalog::Piece& piece) { return range.Overlaps(piece); })) {
-      continue;
+// Oldest first: from the first to the last timeline that has changes in the range, or was current
+// at one of its ends.
+absl::StatusOr<std::vector<catalog::Timeline>> TimelinesOfChanges(const Backups& backups,
+                                                                  const ChangesRequest& request,
+                                                                  const ChangeRange& range) {
+  const catalog::Inventory& inventory = backups.inventory();
+  auto all = TimelinesToRead(backups, request.timeline);
+  if (absl::IsNotFound(all.status())) return WithExit(kGap, all.status());
+  RETURN_IF_ERROR(all.status());
+  size_t first = all->size(), last = 0;
+  catalog::Time next_began = catalog::Time::max();
+  for (size_t i = all->size(); i-- > 0;) {
+    const catalog::Timetable times(inventory, (*all)[i]);
+    const catalog::Time began = i == 0 ? catalog::Time::min() : times.begin().value_or(next_began);
+    const bool was_current = range.first == 0 && range.last == ChangeRange().last &&
+                             began <= range.until && next_began >= range.since;
+    if (was_current ||
+        std::ranges::any_of(changes::ArchivedPieces(inventory, (*all)[i]),
+                            [&](const catalog::Piece& piece) { return range.Overlaps(piece); })) {
+      first = i;
+      last = std::max(last, i);
     }
-    if (!chosen.has_value()) {
-      chosen = *timeline;
-      continue;
-    }
-    context.messages.Warn(fmt::format(
-        "an earlier timeline also has changes in this range: add --timeline {}", timeline->Name()));
+    next_began = std::min(next_began, began);
   }
-  return chosen.value_or(timelines.back());
+  if (first == all->size()) return std::vector{all->back()};
+  return std::vector(all->begin() + static_cast<std::ptrdiff_t>(first),
+                     all->begin() + static_cast<std::ptrdiff_t>(last) + 1);
 }
 
-// Fills in what of the range the archive does not cover.
-void FindArchiveGaps(const catalog::Inventory& inventory, const catalog::Parts& parts,
-                     const std::vector<catalog::Piece>& pieces, const ChangeRange& range,
-                     ChangesResult* result) {
+// Fills in what of the range the archive does not cover. Call it for the oldest timeline first.
+void FindArchiveGaps(const catalog::Inventory& inventory, const catalog::Timeline& timeline,
+                     const catalog::Parts& parts, const std::vector<catalog::Piece>& pieces,
+                     const ChangeRange& range, ChangesResult* result) {
   int64_t revision = pieces.empty() ? parts.fulls.front()->last_revision : pieces[0].first - 1;
   catalog::Time time =
       pieces.empty() ? parts.fulls.front()->last_seen.to : pieces[0].segment->first_seen.from;
-  result->archived_from = time;
+  if (result->archived_from == catalog::Time(0)) result->archived_from = time;
   const auto reach = [&](int64_t last_missing, catalog::Time to) {
     if (last_missing <= revision || !range.Overlaps({revision + 1, last_missing}, time, to)) return;
     result->gaps.push_back({.first_revision = revision + 1,
@@ -141,7 +143,7 @@ void FindArchiveGaps(const catalog::Inventory& inventory, const catalog::Parts& 
   // segment is no gap, and neither is a time in which the cluster was idle.
   result->archived_until = time;
   result->archived_revision = revision;
-  const auto watched = inventory.watched.find(result->timeline);
+  const auto watched = inventory.watched.find(timeline);
   if (watched == inventory.watched.end()) return;
   reach(watched->second.first, watched->second.second);
   if (watched->second.first <= revision)
@@ -240,7 +242,7 @@ void WarnOfUnknownChanges(const Context& context, const ChangeRange& range,
                                       gap.first_revision, gap.last_revision,
                                       text::TimeText(gap.from), text::TimeText(gap.to), gap.why));
   }
-  if (const changes::Folded& folded = result.folded; folded.undecrypted > 0) {
+  if (const changes::Folded& folded = result.totals; folded.undecrypted > 0) {
     context.messages.Warn(fmt::format("{} could not be decrypted, such as {}",
                                       text::Counted(folded.undecrypted, "value"),
                                       text::Escape(base::Message(folded.why_undecrypted))));
@@ -265,8 +267,9 @@ nlohmann::json ChangedKeyJson(const std::string& key) {
   return out;
 }
 
-nlohmann::json ChangeEntryJson(const changes::CommandTarget& target, const changes::Entry& entry) {
+nlohmann::json ChangeEntryJson(const ChangesResult::Part& part, const changes::Entry& entry) {
   nlohmann::json out = {{"change", changes::ActionName(entry.action)},
+                        {"timeline", part.timeline.Name()},
                         {"what", changes::WhatOf(entry)},
                         {"time", base::Rfc3339(entry.first_time)},
                         {"last_time", base::Rfc3339(entry.last_time)},
@@ -281,7 +284,7 @@ nlohmann::json ChangeEntryJson(const changes::CommandTarget& target, const chang
   if (entry.action == changes::Action::kChanged) out["updates"] = entry.updates;
   if (entry.began_earlier) out["began_earlier"] = true;
   if (!entry.detail.empty()) out["detail"] = entry.detail;
-  if (std::string undo = changes::UndoCommand(target, entry); !undo.empty()) {
+  if (std::string undo = changes::UndoCommand(part.target, entry); !undo.empty()) {
     out["undo"] = std::move(undo);
   }
   if (entry.member_count == 0) return out;
@@ -296,6 +299,25 @@ nlohmann::json ChangeEntryJson(const changes::CommandTarget& target, const chang
   return out;
 }
 
+void AddToTotals(const changes::Folded& folded, changes::Folded* totals) {
+  totals->omitted += folded.omitted;
+  totals->events += folded.events;
+  totals->hidden.heartbeats += folded.hidden.heartbeats;
+  totals->hidden.status += folded.hidden.status;
+  totals->hidden.controlled += folded.hidden.controlled;
+  totals->undecrypted += folded.undecrypted;
+  totals->why_undecrypted.Update(folded.why_undecrypted);
+}
+
+void KeepNewestChanges(size_t limit, ChangesResult* result) {
+  for (ChangesResult::Part& part : result->parts) {
+    const size_t kept = std::min(limit, part.entries.size());
+    result->totals.omitted += part.entries.size() - kept;
+    part.entries.resize(kept);
+    limit -= kept;
+  }
+}
+
 }  // namespace
 
 absl::StatusOr<ChangesResult> Changes(const Context& context, const Backups& backups,
@@ -305,41 +327,59 @@ absl::StatusOr<ChangesResult> Changes(const Context& context, const Backups& bac
   }
   const catalog::Inventory& inventory = backups.inventory();
   ASSIGN_OR_RETURN(const ChangeRange range, ParseChangeRange(context, request));
-  ChangesResult result{.target = ops::TargetOf(context)};
-  ASSIGN_OR_RETURN(result.timeline, TimelineOfChanges(context, inventory, request, range));
-  if (result.timeline != catalog::TimelinesOf(inventory).back()) {
-    result.target.flags.insert(result.target.flags.end(), {"--timeline", result.timeline.Name()});
-  }
-
-  const catalog::Parts parts = catalog::PartsOf(inventory, result.timeline);
-  const std::vector<catalog::Piece> pieces = changes::ArchivedPieces(inventory, result.timeline);
-  if (pieces.empty() && (parts.fulls.empty() || !inventory.watched.contains(result.timeline))) {
-    return Failure(kGap,
-                   "no changes are archived yet: the daemon stores them every segment_every, if it "
-                   "runs and the policy sets that; `diff` compares two snapshots");
-  }
-  FindArchiveGaps(inventory, parts, pieces, range, &result);
-
+  ASSIGN_OR_RETURN(const auto timelines, TimelinesOfChanges(backups, request, range));
   RecordingFetcher fetcher(context, backups);
   ASSIGN_OR_RETURN(ObjectReader reader,
                    ObjectReader::Open(context, backups,
                                       {.encryption_config_file = request.encryption_config_file}));
-  changes::Folder folder(
-      {.filter = ChangeFilter(context, request),
-       .deletions_only = request.deletions_only,
-       .all = request.all,
-       .entries_max = request.limit},
-      [&](const mvcc::KeyValue& kv) { return reader.Decrypt(kv.key, kv.value); });
-  RETURN_IF_ERROR(ChangeReader(context, fetcher, pieces, folder).Read(parts, range, &result));
-  result.folded = folder.Finish();
+  const changes::FoldOptions options{.filter = ChangeFilter(context, request),
+                                     .deletions_only = request.deletions_only,
+                                     .all = request.all,
+                                     .entries_max = request.limit};
+
+  ChangesResult result;
+  std::vector<std::string> without_archive;
+  for (const catalog::Timeline& timeline : timelines) {
+    ChangesResult::Part part{timeline, InTimeline(ops::TargetOf(context), inventory, timeline)};
+    if (!result.parts.empty()) {
+      part.break_before = BreakBetween(inventory, result.parts.front().timeline, timeline);
+    }
+    const catalog::Parts parts = catalog::PartsOf(inventory, timeline);
+    const std::vector<catalog::Piece> pieces = changes::ArchivedPieces(inventory, timeline);
+    if (pieces.empty() && (parts.fulls.empty() || !inventory.watched.contains(timeline))) {
+      without_archive.push_back(timeline.Name());
+    } else {
+      FindArchiveGaps(inventory, timeline, parts, pieces, range, &result);
+      changes::Folder folder(
+          options, [&](const mvcc::KeyValue& kv) { return reader.Decrypt(kv.key, kv.value); });
+      RETURN_IF_ERROR(ChangeReader(context, fetcher, pieces, folder).Read(parts, range, &result));
+      changes::Folded folded = folder.Finish();
+      AddToTotals(folded, &result.totals);
+      part.entries = std::move(folded.entries);
+    }
+    result.parts.insert(result.parts.begin(), std::move(part));
+    KeepNewestChanges(request.limit, &result);
+  }
+  if (without_archive.size() == timelines.size()) {
+    return Failure(kGap,
+                   "no changes are archived yet: the daemon stores them every segment_every, if it "
+                   "runs and the policy sets that; `diff` compares two snapshots");
+  }
+  for (const std::string& name : without_archive) {
+    context.messages.Warn(fmt::format("the changes of timeline {} are not archived", name));
+  }
   WarnOfUnknownChanges(context, range, result);
   return result;
 }
 
 nlohmann::json ToJson(const ChangesResult& result) {
-  nlohmann::json entries = nlohmann::json::array(), gaps = nlohmann::json::array();
-  for (const changes::Entry& entry : result.folded.entries) {
-    entries.push_back(ChangeEntryJson(result.target, entry));
+  nlohmann::json entries = nlohmann::json::array(), gaps = entries, breaks = entries;
+  for (const ChangesResult::Part& part : result.parts) {
+    for (const changes::Entry& entry : part.entries)
+      entries.push_back(ChangeEntryJson(part, entry));
+    if (!part.break_before.has_value()) continue;
+    breaks.push_back(ToJson(*part.break_before));
+    breaks.back()["position"] = entries.size();
   }
   for (const catalog::Gap& gap : result.gaps) {
     gaps.push_back({{"first_revision", gap.first_revision},
@@ -348,12 +388,13 @@ nlohmann::json ToJson(const ChangesResult& result) {
                     {"to", base::Rfc3339(gap.to)},
                     {"why", gap.why}});
   }
-  const changes::Hidden& hidden = result.folded.hidden;
-  return {{"cluster", result.target.cluster},
-          {"timeline", result.timeline.Name()},
+  const changes::Hidden& hidden = result.totals.hidden;
+  return {{"cluster", result.parts.front().target.cluster},
+          {"timeline", result.parts.front().timeline.Name()},
           {"changes", std::move(entries)},
-          {"omitted", result.folded.omitted},
-          {"events", result.folded.events},
+          {"breaks", std::move(breaks)},
+          {"omitted", result.totals.omitted},
+          {"events", result.totals.events},
           {"hidden",
            {{"leases_and_events", hidden.heartbeats},
             {"status", hidden.status},

@@ -3,6 +3,7 @@
 
 #include <cstddef>
 #include <nlohmann/json_fwd.hpp>
+#include <optional>
 #include <string>
 #include <vector>
 
@@ -11,6 +12,7 @@
 #include "changes/describe.h"
 #include "changes/fold.h"
 #include "history/context.h"
+#include "history/timelines.h"
 
 namespace history {
 
@@ -21,7 +23,7 @@ struct ChangesRequest {
   // long ago.
   std::string since = "1h";
   std::string until;     // empty: no bound
-  std::string timeline;  // empty: the newest one that has changes in the range
+  std::string timeline;  // empty: all that the range reaches
   std::string ns;
   std::string kind;  // as kubectl names it
   bool deletions_only = false;
@@ -31,18 +33,23 @@ struct ChangesRequest {
 };
 
 struct ChangesResult {
-  catalog::Timeline timeline;
-  changes::Folded folded;
+  struct Part {
+    catalog::Timeline timeline;
+    changes::CommandTarget target;        // for the commands that undo its entries
+    std::vector<changes::Entry> entries;  // newest first
+    std::optional<Break> break_before;    // between it and the next, older part
+  };
+  std::vector<Part> parts;  // newest first; never empty
+  changes::Folded totals;   // without entries
   // Revisions in the range whose changes are unknown. Each is also a warning.
   std::vector<catalog::Gap> gaps;
   catalog::Time archived_from{0};
   catalog::Time archived_until{0};
   int64_t archived_revision = 0;  // the last one
-  changes::CommandTarget target;
-  absl::Status outcome;  // kDamaged if a damaged segment is among the gaps
+  absl::Status outcome;           // kDamaged if a damaged segment is among the gaps
 };
 
-// Fails with kGap if the timeline has no archive, and with kKey without an identity.
+// Fails with kGap if no timeline of the range has an archive, and with kKey without an identity.
 absl::StatusOr<ChangesResult> Changes(const Context& context, const Backups& backups,
                                       const ChangesRequest& request);
 nlohmann::json ToJson(const ChangesResult& result);

@@ -10,6 +10,7 @@
 #include <vector>
 
 #include "base/status.h"
+#include "base/time_text.h"
 #include "catalog/breaks.h"
 #include "catalog/timetable.h"
 #include "catalog/windows.h"
@@ -19,6 +20,7 @@
 #include "history/context.h"
 #include "history/histories.h"
 #include "history/records.h"
+#include "history/timelines.h"
 #include "kube/diff.h"
 #include "mvcc/key_value.h"
 #include "ops/command_target.h"
@@ -451,6 +453,21 @@ class DeletionFinder {
     return LoadState(states[0].second - 1);
   }
 
+  // One plan cannot join the states of two timelines.
+  bool WarnOfBreakInRange(const catalog::Target& since) const {
+    const auto timelines = TimelinesToRead(backups_, request_.timeline);
+    const auto* const time = std::get_if<catalog::Time>(&since);
+    if (!timelines.ok() || time == nullptr) return false;
+    const auto own = std::ranges::find(*timelines, timeline_);
+    if (own == timelines->begin() || own == timelines->end()) return false;
+    const Break found = BreakBetween(backups_.inventory(), *std::prev(own), timeline_);
+    if (found.before.time < *time) return false;
+    context_.messages.Warn(fmt::format(
+        "this plan begins at a {}; for the deletions before it, run again with --until {}",
+        BreakText(found), base::Rfc3339(found.before.time)));
+    return true;
+  }
+
   // The first and the last revision of --since and --until.
   absl::StatusOr<catalog::Range> TypedRange() {
     const std::string since = request_.since.empty() ? kDefaultSince : request_.since;
@@ -482,7 +499,7 @@ class DeletionFinder {
       return Failure(kGap, "no changes are archived: use --at for what existed at a restore point");
     }
     range.first = std::max(range.first, archived.front().first);
-    if (first < range.first) {
+    if (first < range.first && !WarnOfBreakInRange(from)) {
       context_.messages.Note(fmt::format(
           "the archive begins at revision {}; earlier deletions are not known", range.first));
     }

@@ -108,16 +108,29 @@ std::vector<Difference> DifferingKeys(const KeyEntries& before, const KeyEntries
   return differences;
 }
 
+void NoteBreakBetween(const Context& context, const Backups& backups, const catalog::Timeline& a,
+                      const catalog::Timeline& b) {
+  if (a == b) return;
+  const std::vector<catalog::Timeline> order = catalog::TimelinesOf(backups.inventory());
+  const bool forward = std::ranges::find(order, a) < std::ranges::find(order, b);
+  context.messages.Note(
+      "the two points are on either side of a " +
+      BreakText(BreakBetween(backups.inventory(), forward ? a : b, forward ? b : a)));
+}
+
 absl::StatusOr<DiffResult> DiffKeys(const Context& context, const Backups& backups,
                                     const DiffRequest& request) {
   DiffResult result;
   KeyEntries states[2];
+  catalog::Timeline timelines[2];
   for (size_t i = 0; i < 2; ++i) {
     ASSIGN_OR_RETURN(const FoundPoint point,
                      FindAndOpen(context, backups, i == 0 ? request.from : request.to));
     ASSIGN_OR_RETURN(states[i], KeysWithPrefix(point, request.prefix));
     (i == 0 ? result.from_revision : result.to_revision) = point.revision();
+    timelines[i] = point.timeline;
   }
+  NoteBreakBetween(context, backups, timelines[0], timelines[1]);
   result.differences = DifferingKeys(states[0], states[1]);
   if (result.differences.empty()) {
     context.messages.Note(states[0].empty()
@@ -141,6 +154,7 @@ absl::StatusOr<DiffResult> DiffObjects(const Context& context, const Backups& ba
   ASSIGN_OR_RETURN(ObjectReader reader, ObjectReader::Open(context, backups, request.options));
   ASSIGN_OR_RETURN(const FoundPoint from, FindAndOpen(context, backups, request.from));
   ASSIGN_OR_RETURN(const FoundPoint to, FindAndOpen(context, backups, request.to));
+  NoteBreakBetween(context, backups, from.timeline, to.timeline);
   ASSIGN_OR_RETURN(const ObjectFilter filter,
                    reader.Resolve(query, to.timeline, {&from.opened, &to.opened}));
   ASSIGN_OR_RETURN(const KeyEntries old_state, ObjectsMatching(from, reader, filter));
@@ -181,7 +195,6 @@ void DescribeVersions(const Context& context, ObjectReader& reader, const Histor
                       HistoryResult* result) {
   const size_t first = changes.size() - std::min(changes.size(), request.limit);
   result->more = first > 0;
-  if (result->more) context.messages.Note("older changes are not shown; --limit shows more");
   ReadFailures failures(context);
   nlohmann::json previous;  // null: absent or unreadable
   for (size_t i = first - std::min<size_t>(first, 1); i < changes.size(); ++i) {
@@ -217,26 +230,13 @@ void DescribeVersions(const Context& context, ObjectReader& reader, const Histor
   result->outcome = failures.Outcome();
 }
 
-// Returns how many there are.
-size_t MarkSnapshotVersions(const catalog::Inventory& inventory, const catalog::Timeline& timeline,
-                            std::vector<HistoryEntry>* entries) {
+void MarkSnapshotVersions(const catalog::Inventory& inventory, const catalog::Timeline& timeline,
+                          std::vector<HistoryEntry>* entries) {
   const std::vector<catalog::Range> archived =
       catalog::Archived(catalog::PartsOf(inventory, timeline).segments);
-  size_t count = 0;
   for (HistoryEntry& entry : *entries) {
     entry.in_snapshot_only = !catalog::Contains(archived, entry.change.revision);
-    if (entry.in_snapshot_only) ++count;
   }
-  return count;
-}
-
-// A change of a moment ago is not in the stores yet.
-void NoteEndOfBackups(const Context& context, const catalog::Inventory& inventory,
-                      const catalog::Timeline& timeline) {
-  if (timeline != inventory.timelines.back()) return;
-  const std::vector<catalog::Window> windows = catalog::FindWindows(inventory, timeline).windows;
-  if (windows.empty()) return;
-  context.messages.Note(EndOfChangesText(windows.back().last_revision, windows.back().to));
 }
 
 // Where to find what is missing at `point`; empty if the backups know of no deletion before.
@@ -249,7 +249,12 @@ std::string DeletionHint(const Context& context, const Backups& backups, const F
                                   .keys = {etcd_key},
                                   .last_revision = point.revision(),
                                   .snapshots_from = point.revision()});
-  if (!histories.ok() || (*histories)[etcd_key].empty()) return "";
+  if (!histories.ok()) return "";
+  if ((*histories)[etcd_key].empty()) {
+    return point.timeline == catalog::TimelinesOf(backups.inventory()).front()
+               ? ""
+               : "; `history` also looks before the last break in history";
+  }
   const restore::Change& last = (*histories)[etcd_key].back();
   if (!last.deleted) return "";
   return fmt::format(
@@ -391,14 +396,10 @@ nlohmann::json ToJson(const DiffResult& result) {
 }
 
 absl::StatusOr<HistoryResult> History(const Context& context, const Backups& backups,
-                                      const HistoryRequest& request) {
+                                      const HistoryRequest& request,
+                                      const catalog::Timeline& timeline) {
   if (request.limit == 0 || request.limit > kHistoryLimitMax) {
     return Failure(kUsage, fmt::format("--limit: use a number from 1 to {}", kHistoryLimitMax));
-  }
-  ASSIGN_OR_RETURN(const catalog::Timeline timeline, FindTimeline(backups, request.timeline));
-  if (request.timeline.empty() && backups.inventory().timelines.size() > 1) {
-    context.messages.Note(
-        "this is the current timeline; --timeline shows an earlier one, as `windows` names them");
   }
   ObjectOptions options = request.options;
   options.show_managed_fields = true;  // for SetAuthor; summaries and diffs omit them
@@ -441,41 +442,20 @@ absl::StatusOr<HistoryResult> History(const Context& context, const Backups& bac
     }
   }
 
-  NoteEndOfBackups(context, backups.inventory(), timeline);
   HistoryResult result{.key = request.name};
-  const auto complete = [&] {
-    if (request.until == 0) AddDeletionBetweenSnapshots(context, backups, timeline, &result);
-    SetPointsBefore(backups.inventory(), timeline, &result);
-  };
   if (object.has_value() && !(may_be_key && histories.contains(request.name))) {
     result = {.key = reader.EtcdKey(*object), .object = object};
     DescribeVersions(context, reader, request, *object, std::move(histories[result.key]), &result);
-    MarkSnapshotVersions(backups.inventory(), timeline, &result.entries);
-    complete();
-    if (result.entries.empty()) {
-      context.messages.Note(fmt::format("the backups hold no version of {}",
-                                        text::Escape(kube::DisplayName(*object))));
+  } else {
+    for (restore::Change& change : histories[request.name]) {
+      change.value.reset();
+      result.entries.push_back({.change = std::move(change)});
     }
-    return result;
   }
-  for (restore::Change& change : histories[request.name]) {
-    change.value.reset();
-    result.entries.push_back({.change = std::move(change)});
-  }
-  if (const size_t count = MarkSnapshotVersions(backups.inventory(), timeline, &result.entries)) {
-    context.messages.Note(
-        fmt::format("{} of these versions {} known only from snapshots, and may be much older than "
-                    "the time shown",
-                    count, count == 1 ? "is" : "are"));
-  }
-  complete();
-  if (!result.entries.empty()) return result;
-  context.messages.Note(
-      fmt::format("no key matches {}: history takes a whole key or TYPE/NAME; `{}` lists the "
-                  "keys that begin with it",
-                  text::ShellQuote(request.name),
-                  changes::CommandLine(ops::TargetOf(context), "export",
-                                       "--prefix " + text::ShellQuote(request.name))));
+  MarkSnapshotVersions(backups.inventory(), timeline, &result.entries);
+  if (request.until == 0) AddDeletionBetweenSnapshots(context, backups, timeline, &result);
+  SetPointsBefore(backups.inventory(), timeline, &result);
+  for (HistoryEntry& entry : result.entries) entry.timeline = timeline;
   return result;
 }
 
@@ -492,7 +472,9 @@ nlohmann::json ToJson(const HistoryResult& result) {
                     {"not_after", base::Rfc3339(change.seen.to)},
                     {"change", ChangeName(change)},
                     {"bytes", change.bytes},
-                    {"lease", change.lease}});
+                    {"lease", change.lease},
+                    {"timeline", entry.timeline.Name()}});
+    for (const Break& one : entry.breaks_after) json.back()["breaks_after"].push_back(ToJson(one));
     if (result.object.has_value()) json.back()["summary"] = entry.summary;
     if (!entry.diff.empty()) json.back()["diff"] = entry.diff;
     if (entry.routine) json.back()["routine"] = true;

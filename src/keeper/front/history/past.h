@@ -14,6 +14,7 @@
 #include "absl/status/statusor.h"
 #include "history/context.h"
 #include "history/objects.h"
+#include "history/timelines.h"
 #include "kube/names.h"
 #include "restore/past.h"
 
@@ -85,15 +86,16 @@ struct HistoryRequest {
   std::string name;
   std::string ns;
   std::optional<kube::ObjectKey> object;  // instead of the two above
-  std::string timeline;
-  int64_t until = 0;        // not 0: later revisions are left out
-  size_t limit = 100;       // of an object's changes, the newest
-  bool limit_keys = false;  // of an etcd key too, older changes may be left out
+  int64_t until = 0;                      // not 0: later revisions are left out
+  size_t limit = 100;                     // of an object's changes, the newest
+  bool limit_keys = false;                // of an etcd key too, older changes may be left out
   bool with_diffs = false;
   ObjectOptions options;
 };
 struct HistoryEntry {
   restore::Change change;  // without its value
+  catalog::Timeline timeline;
+  std::vector<Break> breaks_after;  // between it and the next entry, or the present
   // For objects. Both are empty where the version before is not in the backups.
   std::string summary;
   std::string diff;
@@ -110,8 +112,10 @@ struct HistoryResult {
   absl::Status outcome;               // a version could not be read
   bool more = false;                  // `limit` has left out older entries
 };
+// Of one timeline; whole_history.h joins them.
 absl::StatusOr<HistoryResult> History(const Context& context, const Backups& backups,
-                                      const HistoryRequest& request);
+                                      const HistoryRequest& request,
+                                      const catalog::Timeline& timeline);
 nlohmann::json ToJson(const HistoryResult& result);
 // "created", "changed" or "deleted".
 const char* ChangeName(const restore::Change& change);

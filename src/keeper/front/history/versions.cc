@@ -1,9 +1,11 @@
 #include "history/versions.h"
 
 #include <fmt/format.h>
+#include <fmt/ranges.h>
 
 #include <algorithm>
 #include <chrono>
+#include <map>
 #include <utility>
 #include <vector>
 
@@ -13,9 +15,11 @@
 #include "catalog/windows.h"
 #include "history/histories.h"
 #include "history/records.h"
+#include "history/timelines.h"
 #include "kube/diff.h"
 #include "kube/managers.h"
 #include "text/escape.h"
+#include "text/format.h"
 
 namespace history {
 namespace {
@@ -62,26 +66,41 @@ absl::StatusOr<const catalog::Object*> FirstSnapshotWithout(
   return found;
 }
 
-// Not concealed.
+// Not concealed. Timelines that have the same value at the revision have the same version.
 absl::StatusOr<nlohmann::json> ReadNamedVersion(const Context& context, const Backups& backups,
                                                 ObjectReader& reader, const kube::ObjectKey& key,
                                                 const VersionName& version) {
-  ASSIGN_OR_RETURN(const catalog::Timeline timeline, FindTimeline(backups, version.timeline));
-  const std::string etcd_key = reader.EtcdKey(key);
-  ASSIGN_OR_RETURN(restore::Histories histories,
-                   LoadNewestHistories(context, backups,
-                                       {.timeline = timeline,
-                                        .keys = {etcd_key},
-                                        .last_revision = version.revision,
-                                        .values_max = 1},
-                                       etcd_key));
-  const std::vector<restore::Change>& versions = histories[etcd_key];
-  if (versions.empty() || versions.back().revision != version.revision || versions.back().deleted) {
+  ASSIGN_OR_RETURN(const auto timelines, TimelinesToRead(backups, version.timeline));
+  const std::string etcd_key = reader.EtcdKey(key), name = text::Escape(kube::DisplayName(key));
+  std::map<std::string, std::string> choices;  // by value
+  for (const catalog::Timeline& timeline : timelines) {
+    if (catalog::Timetable(backups.inventory(), timeline).newest_revision() < version.revision)
+      continue;
+    ASSIGN_OR_RETURN(restore::Histories histories,
+                     LoadNewestHistories(context, backups,
+                                         {.timeline = timeline,
+                                          .keys = {etcd_key},
+                                          .last_revision = version.revision,
+                                          .values_max = 1},
+                                         etcd_key));
+    const std::vector<restore::Change>& versions = histories[etcd_key];
+    if (versions.empty() || versions.back().revision != version.revision || versions.back().deleted)
+      continue;
+    choices.emplace(versions.back().value.value_or(""),
+                    fmt::format("--timeline {} ({})", timeline.Name(),
+                                text::TimeText(versions.back().seen.to)));
+  }
+  if (choices.size() == 1) return reader.Show(key, choices.begin()->first, version.revision);
+  if (choices.empty()) {
     return Failure(kGap, fmt::format("the backups hold no version of {} that was written at "
                                      "revision {}; its history lists them",
-                                     text::Escape(kube::DisplayName(key)), version.revision));
+                                     name, version.revision));
   }
-  return reader.Show(key, versions.back().value.value_or(""), version.revision);
+  std::vector<std::string> flags;
+  for (const auto& [value, flag] : choices) flags.push_back(flag);
+  return Failure(kUnproven,
+                 fmt::format("more than one timeline has a version of {} at revision {}: add {}",
+                             name, version.revision, fmt::join(flags, " or ")));
 }
 
 }  // namespace

@@ -30,11 +30,12 @@ void SetPointsBefore(const catalog::Inventory& inventory, const catalog::Timelin
 
 // One of a HistoryResult's entries. Unlike a restore point, it may be older than every snapshot.
 struct VersionName {
-  std::string timeline;  // empty: the current one
+  std::string timeline;  // empty: whichever has it
   int64_t revision = 0;
 };
 
-// The object as `get` shows it. Fails with kGap if it has no such version.
+// The object as `get` shows it. Fails with kGap if it has no such version, and with kUnproven if
+// two timelines have different ones.
 absl::StatusOr<nlohmann::json> GetVersion(const Context& context, const Backups& backups,
                                           const kube::ObjectKey& key, const VersionName& version,
                                           const ObjectOptions& options);

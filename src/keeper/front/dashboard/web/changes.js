@@ -1,5 +1,5 @@
 // What changed between two times, and how to undo it.
-import {badge, command, field, fill, h, headline, lazy, link, show, submitTo, warnings} from './dom.js';
+import {badge, command, field, fill, h, headline, lazy, link, sentence, show, submitTo, warnings} from './dom.js';
 import {countText, parseTime, plural, timeText} from './format.js';
 import {keepAnswer} from './live.js';
 import {timelineField, timelineOptions} from './timeline-picker.js';
@@ -12,7 +12,7 @@ function filterForm({cluster, parameters}, timelines) {
   const check = (label, name) => h('label.check', h('input', {type: 'checkbox', name, value: 'true', checked: parameters[name] === 'true'}), label);
   return h('form.card.stack', {onsubmit: submitTo(cluster, 'changes')},
     h('.row.fields', input('From', 'since', '15m'), input('To', 'until', 'now'), input('Namespace', 'namespace', 'all'), input('Kind', 'kind', 'all'),
-      timelineField(timelineOptions(timelines), parameters.timeline, 'The newest'), h('button.primary', 'Show')),
+      timelineField(timelineOptions(timelines), parameters.timeline, 'All'), h('button.primary', 'Show')),
     h('.row.spread', h('.row', check('Only deletions', 'deleted'), check('Every update, unfolded', 'all')),
       h('.row.small', h('span.muted', 'Last'), Object.entries(RANGES).map(([since, text]) => h('a', {href: link(cluster, 'changes', {...parameters, since, until: ''})}, text)))));
 }
@@ -23,7 +23,8 @@ function undeleteParameters(entry) {
   return {object: entry.object, namespace: entry.namespace, at: !entry.began_earlier && entry.revision - 1};
 }
 
-function entryItem({cluster, api}, timeline, entry) {
+function entryItem({cluster, api}, entry) {
+  const {timeline} = entry;
   const objectLink = (key, text) => (key ? h('a', {href: link(cluster, 'object', {key, timeline})}, text) : text);
   const deleted = entry.change === 'deleted';
   return h('li',
@@ -36,6 +37,13 @@ function entryItem({cluster, api}, timeline, entry) {
       deleted && entry.namespace !== undefined && lazy('Undelete plan', async () => undeletePlan(await api('undelete', {...undeleteParameters(entry), timeline}))),
       entry.members && h('details', h('summary', entry.members.length < entry.count ? `The first ${entry.members.length} of them` : `All ${entry.count} of them`),
         h('ul.members', entry.members.map((member) => h('li', objectLink(member.key, member.name)))))));
+}
+
+// The changes, with a mark at each break in history.
+function listItems(page, {changes, breaks}) {
+  const items = changes.map((entry) => entryItem(page, entry));
+  for (const {position, text} of [...breaks].reverse()) items.splice(position, 0, h('li.across', h('h3', sentence(text))));
+  return items;
 }
 
 function drawChanges(page, root, timelines) {
@@ -51,10 +59,12 @@ function drawChanges(page, root, timelines) {
     const more = (changed, text) => h('a', {href: link(cluster, 'changes', {...parameters, ...changed})}, text);
     return [
       warnings(texts),
-      result.changes.length > 0 ? h('ol.entries', result.changes.map((entry) => entryItem(page, result.timeline, entry)))
-        : h('p', result.gaps.length > 0 ? 'No changes in the part of this range that is archived.' : 'No changes in this range.'),
+      result.changes.length + result.breaks.length > 0 && h('ol.entries', listItems(page, result)),
+      result.changes.length === 0 && h('p', result.gaps.length > 0 ? 'No changes in the part of this range that is archived.' : 'No changes in this range.'),
       h('.stack.tight.small.muted',
-        result.omitted > 0 && h('p', `${plural(result.omitted, 'earlier change')} did not fit. `, more({until: result.changes.at(-1).revision}, 'Show earlier changes')),
+        result.omitted > 0 && h('p', `${plural(result.omitted, 'earlier change')} did not fit. `,
+          // Revisions may repeat across a break.
+          more({until: result.changes.at(-1)[result.breaks.length > 0 ? 'time' : 'revision']}, 'Show earlier changes')),
         hidden > 0 && h('p', `${countText(hidden)} routine updates of leases, events, status and controllers' objects are not shown. `, more({all: 'true'}, 'Show them')),
         notes.map((note) => h('p', `Note: ${note}.`))),
     ];

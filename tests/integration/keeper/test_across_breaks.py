@@ -1,0 +1,93 @@
+"""Reading commands reach across restores without --timeline, and mark each break."""
+import re
+import shlex
+from datetime import datetime, timezone
+
+import yaml
+from generated_history import Workload, deployment, kube_object, secret
+from rig import OK, UNPROVEN, wait_for
+
+WEB = ("deploy/web", "-n", "shop")
+
+
+def follow_into_timeline(r, count):
+    wait_for("a snapshot of the new timeline", lambda: len(found := r.keeper.windows()) == count and found[-1]["windows"], seconds=120)
+
+
+def run_printed(keeper, command):
+    run = keeper.plain(*shlex.split(command)[1:])
+    assert run.code == OK, run
+    return run.out
+
+
+def test_history_and_changes_go_on_before_a_restore(new_rig):
+    r = new_rig("engram")
+    keeper, write = r.keeper, Workload(r.client, 1).write
+    first = write([kube_object("Namespace", "", "shop"), deployment("shop", "web", 1)])
+    keeper.start()
+    good = write([deployment("shop", "web", 2)])
+    bad = write([deployment("shop", "web", 3)])
+    write([secret("shop", "lost", "hunter2"), secret("shop", "gone", "hunter2")])
+    r.client.put("/plain", "old")
+    keeper.archived(last := write([(secret("shop", "gone", "")[0], None)]))
+    before = datetime.now(timezone.utc).isoformat()
+    r.replace(keeper.restore(good, "restored")[0])
+    follow_into_timeline(r, 2)
+    keeper.archived(newest := Workload(r.client, 1).write([deployment("shop", "web", 4)]))
+    old, new = (one["timeline"] for one in keeper.windows())
+
+    versions = keeper.json("history", *WEB)
+    assert [(one["timeline"], one["revision"]) for one in versions] == [(old, first), (old, good), (old, bad), (new, good), (new, newest)]
+    ((mark,),) = (one["breaks_after"] for one in versions if "breaks_after" in one)
+    assert versions[2]["breaks_after"] == [mark] and mark["before"]["revision"] == last < mark["after"]["revision"] < newest
+    lines = keeper.ok("history", *WEB).out.splitlines()
+    assert [line.split()[0] for line in lines[1:]] == [str(first), str(good), str(bad), "--", str(good), str(newest)]
+    assert mark["text"] in lines[4] and mark["text"] in keeper.ok("history", *WEB, "--diff").out
+    for limit, wanted in ((2, versions[-2:]), (3, versions[-3:])):
+        run = keeper.ok("history", *WEB, "--limit", str(limit), "-o", "json")
+        assert run.json == wanted and run.err.count("older changes are not shown") == 1
+    assert "older changes" not in keeper.ok("history", *WEB, "--limit", "5").err
+    assert keeper.json("history", *WEB, "--timeline", new) == versions[3:]
+    assert [one["revision"] for one in keeper.json("history", *WEB, "--until", before)] == [first, good, bad]
+    assert [one["revision"] for one in keeper.json("history", *WEB, "--until", versions[1]["not_after"])][:2] == [first, good]
+    assert re.search(r"^- .*web:1.3\n\+ .*web:1.4$", keeper.ok("history", *WEB, "--show", f"{bad},{newest}").out, re.M)
+    assert yaml.safe_load(keeper.ok("history", *WEB, "--show", str(good)).out)["metadata"]["name"] == "web"
+
+    for name in (("secret/lost", "-n", "shop"), ("/plain",)):
+        run = keeper.ok("history", *name)
+        assert re.search(r"created.*\n-- break in history.*\n.*no version of it after that", run.out) and "no version" not in run.err
+    assert "create   secret/gone" in run_printed(keeper, re.search("`(.*)` shows", keeper.ok("history", "secret/gone", "-n", "shop").out)[1])
+
+    changes = keeper.json("changes")
+    assert changes["breaks"] == [{**mark, "position": 1}] and changes["gaps"] == []
+    assert [one["timeline"] for one in changes["changes"]] == [new] + [old] * (len(changes["changes"]) - 1)
+    (deletion,) = (one for one in changes["changes"] if one["change"] == "deleted")
+    assert "create   secret/gone" in run_printed(keeper, deletion["undo"])
+    assert re.search(r"web:1.4\n.*\n-- break in history.*\n.*deleted  secret/gone", keeper.ok("changes").out)
+    fewer = keeper.json("changes", "--limit", "2")
+    assert fewer["changes"] == changes["changes"][:2] and fewer["omitted"] == len(changes["changes"]) - 2
+    assert keeper.json("changes", "--until", before)["changes"] == changes["changes"][1:]
+    assert keeper.json("changes", "--since", mark["after"]["time"], "--timeline", new)["breaks"] == []
+
+    assert mark["text"] in keeper.ok("diff", versions[2]["not_after"], "latest", *WEB).err
+    until = re.search(r"run again with --until (\S+)", keeper.run("undelete", "--since", "1h").err)[1]
+    assert "create   secret/gone" in keeper.ok("undelete", "--since", "1h", "--until", until, "--list").out
+
+
+def test_a_revision_that_two_timelines_have_names_no_version(new_rig):
+    r = new_rig("engram")
+    r.keeper.start()
+    revisions = []
+    for release in (1, 2):
+        revisions.append(Workload(r.client, 1).write([deployment("shop", "web", release)]))
+        follow_into_timeline(r, release)
+        for _ in range(10 if release == 1 else 1):
+            last = r.client.put("/other", "")
+        r.keeper.archived(last)
+        if release == 1:
+            r.member.wipe()
+            r.client = r.member.start().client()
+    assert [one["revision"] for one in r.keeper.json("history", *WEB)] == revisions == [2, 2]
+    choices = re.findall(r"--timeline (\S+)", r.keeper.fails(UNPROVEN, "history", *WEB, "--show", "2").err)
+    shown = {name: re.search(r"web:1\.(\d)", r.keeper.ok("history", *WEB, "--show", "2", "--timeline", name).out)[1] for name in choices}
+    assert shown == dict(zip((one["timeline"] for one in r.keeper.windows()), "12", strict=True))
