@@ -6,8 +6,9 @@
 
 #include "base/check.h"
 #include "bundle/unit.h"
+#include "engine/journal.h"
+#include "engine/scripts.h"
 #include "recover/journal.h"
-#include "recover/scripts.h"
 #include "restore/members.h"
 #include "restore/recovery.h"
 
@@ -23,7 +24,10 @@ extern "C" int LLVMFuzzerTestOneInput(const uint8_t* data, size_t size) {
   for (const bundle::Assignment& one : bundle::ParseEnvironmentFile(input)) {
     CHECK(one.begin < one.end && one.end <= size);
   }
-  recover::Host host;
-  recover::ParseFacts(input, &host).IgnoreError();
+  if (const auto journal = engine::ParseJournal(input); journal.ok()) {
+    CHECK(!journal->token.empty());
+  }
+  engine::Host host;
+  engine::ParseFacts(input, &host).IgnoreError();
   return 0;
 }

@@ -31,7 +31,7 @@ int RunPlan(const Invocation& invocation) {
       if (Given(flags, flag))
         return Fail(kUsage, "plan: --" + flag + " does not go with --ssh, --host and --gone");
     }
-    return PrintRecoverPlan(invocation, session);
+    return PrintRecoverPlan(session);
   }
   const auto result = ops::Plan(session.context(), {.point = PointOfFlags(flags, "to"),
                                                     .point_given = Given(flags, "to"),

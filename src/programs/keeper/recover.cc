@@ -2,15 +2,11 @@
 #include "ops/recover.h"
 
 #include <fmt/format.h>
-#include <signal.h>
-#include <unistd.h>
-
-#include <cstdio>
-#include <iostream>
 
 #include "base/status.h"
 #include "base/time_text.h"
 #include "commands.h"
+#include "host_job.h"
 #include "ops/command_target.h"
 #include "ops/kit.h"
 #include "ops/plan.h"
@@ -28,52 +24,16 @@ constexpr FlagSpec kRecoverFlags[] = {
     {.name = "host",
      .help = "NAME=SSH-DESTINATION: where a member is; a new host declares the old one gone "
              "(repeatable)"},
-    {.name = "gone", .help = "go on without this member, whose host is gone for good (repeatable)"},
-    {.name = "ssh", .help = "the command that is given a destination and a command line to run"},
-    {.name = "yes", .type = FlagType::kBool, .help = "carry out the plan without asking"},
+    kGoneFlag,
+    kSshFlag,
+    kJobYesFlag,
     {.name = "check", .type = FlagType::kBool, .help = "only check the members and Kubernetes"},
     {.name = "rehearsal",
      .type = FlagType::kBool,
      .help = "restore a copy on the spare hosts of --host, and leave the stores alone"},
     {.name = "history", .type = FlagType::kBool, .help = "list past recoveries and checks"},
-    {.name = "timeout",
-     .type = FlagType::kDuration,
-     .default_value = "5m",
-     .help = "how long to wait for each thing that stops, starts or renews"},
+    kJobTimeoutFlag,
 };
-
-absl::StatusOr<recover::Placement> PlacementOfFlags(const Invocation& invocation) {
-  recover::Placement placement;
-  for (const std::string& name : AllValues(invocation, "gone")) placement.gone.insert(name);
-  for (const std::string& pair : AllValues(invocation, "host")) {
-    const size_t equals = pair.find('=');
-    const std::string name = pair.substr(0, equals);
-    if (equals == 0 || equals == std::string::npos || equals + 1 == pair.size()) {
-      return absl::InvalidArgumentError(fmt::format("--host {}: give NAME=SSH-DESTINATION", pair));
-    }
-    if (placement.gone.contains(name) ||
-        !placement.hosts.emplace(name, pair.substr(equals + 1)).second) {
-      return absl::InvalidArgumentError(fmt::format("--host {}: that member is named twice", pair));
-    }
-  }
-  return placement;
-}
-
-// Standard output is left to the result if that is for a script.
-void Tell(const Session& session, const std::string& lines) {
-  std::FILE* const to = session.output == Output::kTable ? stdout : stderr;
-  fmt::print(to, "{}", lines);
-  (void)std::fflush(to);  // main() checks standard output
-}
-
-bool Confirm(const Session& session, const std::string& plan) {
-  Tell(session, plan + "\n");
-  if (session.flags().Bool("yes")) return true;
-  if (::isatty(STDIN_FILENO) != 1) return false;
-  Tell(session, "Go on? Type yes: ");
-  std::string answer;
-  return std::getline(std::cin, answer) && answer == "yes";
-}
 
 int PrintHistory(const Session& session) {
   const ops::Context context = session.context();
@@ -152,27 +112,17 @@ int RunRecover(const Invocation& invocation) {
   if (flags.Bool(kUnprovenFlag.name) && !has_point) {
     return Fail(kUsage, "recover: --unproven needs --to, with a revision, a time or `latest`");
   }
-  if (flags.Duration("timeout") < std::chrono::seconds(1)) {
-    return Fail(kUsage, "recover: give a --timeout of at least 1s");
-  }
   if (flags.Bool("history")) return PrintHistory(session);
-  const auto placement = PlacementOfFlags(invocation);
-  if (!placement.ok()) return Fail(placement.status());
+  const auto hosts = HostsOfFlags(session);
+  if (!hosts.ok()) return Fail(hosts.status());
   ops::PointRequest point = PointOfFlags(flags, "to");
   if (!Given(flags, "to")) point.at = "latest";
 
-  // A pager that was closed must not end a recovery halfway.
-  ::signal(SIGPIPE, SIG_IGN);
-  const auto result = ops::Recover(
-      session.context(),
-      {.point = has_point ? std::optional(point) : std::nullopt,
-       .placement = *placement,
-       .ssh = flags.String("ssh").empty() ? recover::kDefaultSsh : flags.String("ssh"),
-       .timeout = flags.Duration("timeout"),
-       .check_only = flags.Bool("check"),
-       .rehearsal = flags.Bool("rehearsal"),
-       .confirm = [&](const std::string& plan) { return Confirm(session, plan); },
-       .progress = [&](const std::string& line) { Tell(session, text::Escape(line) + "\n"); }});
+  const auto result =
+      ops::Recover(session.context(), {.point = has_point ? std::optional(point) : std::nullopt,
+                                       .hosts = *hosts,
+                                       .check_only = flags.Bool("check"),
+                                       .rehearsal = flags.Bool("rehearsal")});
   if (absl::IsUnimplemented(result.status()) && !flags.Bool("rehearsal"))
     return PrintStepsInstead(session, result.status(), point);
   if (!result.ok()) return Fail(result.status());
@@ -189,15 +139,12 @@ int RunRecover(const Invocation& invocation) {
 
 }  // namespace
 
-int PrintRecoverPlan(const Invocation& invocation, const Session& session) {
+int PrintRecoverPlan(const Session& session) {
   const engramctl::FlagSet& flags = session.flags();
-  const auto placement = PlacementOfFlags(invocation);
-  if (!placement.ok()) return Fail(placement.status());
-  ops::RecoverRequest request{
-      .placement = *placement,
-      .ssh = flags.String("ssh").empty() ? recover::kDefaultSsh : flags.String("ssh"),
-      .timeout = recover::FleetOptions().timeout,
-      .plan_only = true};
+  const auto hosts = HostsOfFlags(session);
+  if (!hosts.ok()) return Fail(hosts.status());
+  ops::RecoverRequest request{.hosts = *hosts};
+  request.hosts.person.print_only = true;
   if (Given(flags, "to") || Given(flags, "timeline")) request.point = PointOfFlags(flags, "to");
   const auto result = ops::Recover(session.context(), request);
   if (!result.ok()) return Fail(result.status());

@@ -23,6 +23,6 @@ inline constexpr FlagSpec kUnprovenFlag = {
 std::string OwnerText(const std::optional<restore::Owner>& owner);
 
 // Prints the plan that `recover` would carry out with these flags.
-int PrintRecoverPlan(const Invocation& invocation, const Session& session);
+int PrintRecoverPlan(const Session& session);
 
 }  // namespace keeper

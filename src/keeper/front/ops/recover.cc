@@ -39,35 +39,14 @@ constexpr size_t kRecoveriesShown = 100;
 constexpr base::Duration kKeeperReportsWithin = agent::kHeartbeatEvery + std::chrono::seconds(15);
 constexpr base::Duration kAskStoresEvery = std::chrono::seconds(3);
 
-absl::Status RecoveryFailure(const absl::Status& status) {
-  if (absl::IsAlreadyExists(status) || absl::IsAborted(status) ||
-      absl::IsResourceExhausted(status)) {
-    return WithExit(kUnsafe, status);
-  }
-  return absl::IsFailedPrecondition(status) ? WithExit(kUnreachable, status) : status;
-}
-
-absl::StatusOr<recover::FleetOptions> FleetOptionsOf(const Context& context,
-                                                     const RecoverRequest& request) {
-  recover::FleetOptions options{.ssh = request.ssh,
-                                .run_id = fmt::format("{:016x}", context.env.random.Next()),
-                                .tls = context.cluster.tls,
-                                .timeout = request.timeout};
-  if (context.cluster.user.has_value()) {
-    ASSIGN_OR_RETURN(const vault::Secret password,
-                     repository::ReadSecretOf(context.env, context.cluster.user->password));
-    options.user = context.cluster.user->name;
-    options.password = password.view();
-  }
-  return options;
-}
-
 class RecoveryRun {
  public:
   RecoveryRun(const Context& context, const RecoverRequest& request, recover::FleetOptions options,
               std::string by, absl::StatusOr<Backups> backups)
       : context_(context),
         request_(request),
+        person_(request.hosts.person),
+        placement_{request.hosts.named, request.hosts.gone},
         clock_(context.env.clock),
         by_(std::move(by)),
         backups_(std::move(backups)),
@@ -91,8 +70,8 @@ class RecoveryRun {
 
  private:
   absl::Status Check(catalog::Time began) {
-    RETURN_IF_ERROR(fleet_.Observe(request_.placement, &seen_));
-    const recover::Roster roster = recover::RosterOf(seen_, request_.placement);
+    RETURN_IF_ERROR(fleet_.Observe(placement_, &seen_));
+    const recover::Roster roster = recover::RosterOf(seen_, placement_);
     RETURN_IF_ERROR(roster.fault);
     for (const std::string& warning : roster.warnings) context_.messages.Warn(warning);
     recover::Report& report = result_.report.emplace(recover::Report{
@@ -110,7 +89,7 @@ class RecoveryRun {
   }
 
   absl::StatusOr<recover::Plan> Decide(catalog::Time began) {
-    recover::Request request{.placement = request_.placement,
+    recover::Request request{.placement = placement_,
                              .now = began,
                              .token = restore::NewToken(clock_, context_.env.random),
                              .keys = NewKeeperKeys(context_, backups_.ok() ? &*backups_ : nullptr),
@@ -118,9 +97,9 @@ class RecoveryRun {
     if (const std::optional<PointRequest>& point = request_.point) {
       request.to = point->at + (point->timeline.empty() ? "" : " of " + point->timeline);
     }
-    const base::Duration end = clock_.Monotonic() + std::min(kSettleWithin, request_.timeout);
+    const base::Duration end = clock_.Monotonic() + std::min(kSettleWithin, request_.hosts.timeout);
     for (bool first = true;; first = false) {
-      RETURN_IF_ERROR(fleet_.Observe(request_.placement, &seen_));
+      RETURN_IF_ERROR(fleet_.Observe(placement_, &seen_));
       // A unit that systemd has given up looks like one that was stopped.
       for (auto& [destination, host] : seen_.hosts)
         host.supervised |= started_.contains(destination);
@@ -130,7 +109,7 @@ class RecoveryRun {
         context_.messages.Note("some members may be starting or electing a leader; looking again");
       std::this_thread::sleep_for(std::chrono::seconds(1));
     }
-    fleet_.CompareMembers(request_.placement, &seen_);
+    fleet_.CompareMembers(placement_, &seen_);
     request.may_wait = false;
     absl::StatusOr<recover::Plan> plan = recover::Decide(seen_, request);
     // A restore would lose what a majority still has in its WALs.
@@ -140,7 +119,7 @@ class RecoveryRun {
                            !plan->resumed && request.to.empty() &&
                            2 * with_data > std::ssize(plan->journal.member_ids);
     if (!avoidable && !absl::IsAlreadyExists(plan.status())) return plan;
-    for (const absl::Status& inspected : recover::InspectLogs(fleet_, request_.placement, &seen_))
+    for (const absl::Status& inspected : recover::InspectLogs(fleet_, placement_, &seen_))
       context_.messages.Warn(std::string(base::Message(inspected)));
     return recover::Decide(seen_, request);
   }
@@ -149,7 +128,7 @@ class RecoveryRun {
   // `waited`, only a member that has come up meanwhile counts.
   absl::Status CheckUnchanged(bool waited) {
     recover::Observations now{.known = seen_.known};
-    RETURN_IF_ERROR(fleet_.Observe(request_.placement, &now));
+    RETURN_IF_ERROR(fleet_.Observe(placement_, &now));
     const auto state = [](const recover::Host& host) {
       return std::tuple(host.has_data, host.db_bytes > 0, host.response && host.response->quorum);
     };
@@ -158,7 +137,7 @@ class RecoveryRun {
       const recover::Host& after = now.hosts[member.destination];
       const bool came_up =
           !before.response && after.response && after.response->quorum &&
-          recover::RosterOf(seen_, request_.placement).Counts(seen_.known, *after.response);
+          recover::RosterOf(seen_, placement_).Counts(seen_.known, *after.response);
       if (waited ? state(after) == state(before) : !came_up) continue;
       return absl::AbortedError(member.seat.name + " has changed since the plan was made");
     }
@@ -175,8 +154,8 @@ class RecoveryRun {
 
   // No refusal, since an old address may have gone to another cluster.
   void WarnOfReturned(const std::vector<recover::Member>& members) const {
-    const absl::Status gone = recover::CheckGone(
-        fleet_, members, recover::RosterOf(seen_, request_.placement).left_behind);
+    const absl::Status gone =
+        recover::CheckGone(fleet_, members, recover::RosterOf(seen_, placement_).left_behind);
     if (!gone.ok()) context_.messages.Warn(std::string(base::Message(gone)));
   }
 
@@ -202,8 +181,8 @@ class RecoveryRun {
       left = std::min(kKeeperReportsWithin,
                       watched->second.second + kKeeperReportsWithin - clock_.Wall());
     if (left > base::Duration(0)) {
-      request_.progress(fmt::format("      waiting {} for word from the old cluster's keepers",
-                                    text::SpanText(left)));
+      person_.progress(fmt::format("      waiting {} for word from the old cluster's keepers",
+                                   text::SpanText(left)));
     }
     for (const base::Duration end = clock_.Monotonic() + left;;) {
       const bool is_last = clock_.Monotonic() >= end;
@@ -264,7 +243,7 @@ class RecoveryRun {
                               "`{} --endpoints URLS` prints the steps that replace one",
                               base::Message(decided.status()), ReadingCommand(context_, "plan")));
     }
-    if (!decided.ok()) return RecoveryFailure(decided.status());
+    if (!decided.ok()) return HostFailure(decided.status());
     recover::Plan& plan = result_.plan = *std::move(decided);
     if (plan.journal.action <= recover::Action::kRepair) WarnOfAlarm();
     if (plan.journal.action == recover::Action::kNothing) {
@@ -279,14 +258,13 @@ class RecoveryRun {
       point.emplace(context_, *backups_, seen_);
       RETURN_IF_ERROR(point->Choose(request_.point.value_or(PointRequest()), &plan));
       RETURN_IF_ERROR(
-          RecoveryFailure(recover::CheckQuota(fleet_, point->Reader(), point->db_bytes(), &plan)));
+          HostFailure(recover::CheckQuota(fleet_, point->Reader(), point->db_bytes(), &plan)));
     }
-    RETURN_IF_ERROR(
-        RecoveryFailure(recover::Preflight(fleet_, plan, point ? point->db_bytes() : 0)));
+    RETURN_IF_ERROR(HostFailure(recover::Preflight(fleet_, plan, point ? point->db_bytes() : 0)));
     for (const std::string& warning : plan.warnings) context_.messages.Warn(warning);
-    if (request_.plan_only) return absl::OkStatus();
+    if (person_.print_only) return absl::OkStatus();
     const base::Duration shown = clock_.Monotonic();
-    if (!request_.confirm(recover::PlanText(plan, context_.cluster.name))) {
+    if (!person_.confirm(recover::PlanText(plan, context_.cluster.name))) {
       result_.outcome =
           Failure(kUnsafe, is_last ? "this plan was not carried out: answer yes, or add --yes"
                                    : "nothing was changed: answer yes, or add --yes");
@@ -294,14 +272,14 @@ class RecoveryRun {
     }
     if (const bool waited = clock_.Monotonic() - shown > kPlanFreshFor; waited || plan.doubts) {
       const absl::Status same = CheckUnchanged(waited);
-      RETURN_IF_ERROR(absl::IsAborted(same) && !is_last ? same : RecoveryFailure(same));
+      RETURN_IF_ERROR(absl::IsAborted(same) && !is_last ? same : HostFailure(same));
     }
 
     for (const recover::Member& member : plan.members) {
       if (member.unproven) started_.insert(member.destination);
     }
     const auto executed = recover::Execute(
-        fleet_, seen_, point ? point->Reader() : recover::StoreReader(), request_.progress,
+        fleet_, seen_, point ? point->Reader() : recover::StoreReader(), person_.progress,
         [this, began] {
           RETURN_IF_ERROR(CheckOldClusterIsSilent(began));
           EndTimelines();
@@ -310,7 +288,7 @@ class RecoveryRun {
         &plan);
     if (absl::IsAborted(executed.status()) && !is_last) return executed.status();
     if (!executed.ok()) {
-      return Failure(ExitOf(RecoveryFailure(executed.status())),
+      return Failure(ExitOf(HostFailure(executed.status())),
                      fmt::format("{}. No data was deleted; the same command goes on from here",
                                  base::Message(executed.status())));
     }
@@ -327,7 +305,7 @@ class RecoveryRun {
                         .members = plan.members,
                         .steps = executed.steps,
                         .waited_for_services = executed.waited_for_services});
-    request_.progress(fmt::format("[{0}/{0}] Check the cluster", plan.steps.size() + 1));
+    person_.progress(fmt::format("[{0}/{0}] Check the cluster", plan.steps.size() + 1));
     recover::CheckCluster(fleet_, plan.members, plan.journal.cluster_id, seen_.known.revision,
                           plan.journal, OnCheck());
     report.rto = clock_.Wall() - plan.journal.began;
@@ -342,15 +320,15 @@ class RecoveryRun {
     }
     Record(report);
     if (!report.Passed()) return absl::OkStatus();
-    result_.outcome = RecoveryFailure(recover::Finish(fleet_, &plan));
+    result_.outcome = HostFailure(recover::Finish(fleet_, &plan));
     return absl::OkStatus();
   }
 
   recover::OnCheck OnCheck() {
     return [this](const drill::Phase& check) {
       result_.report->checks.push_back(check);
-      request_.progress(fmt::format("      {:6} {}: {} ({})", check.passed ? "ok" : "FAILED",
-                                    check.name, check.text, text::SpanText(check.took)));
+      person_.progress(fmt::format("      {:6} {}: {} ({})", check.passed ? "ok" : "FAILED",
+                                   check.name, check.text, text::SpanText(check.took)));
       if (check.passed || !result_.outcome.ok()) return;
       result_.outcome = Failure(kUnproven, fmt::format("{}: {}", check.name, check.text));
     };
@@ -394,6 +372,8 @@ class RecoveryRun {
 
   const Context& context_;
   const RecoverRequest& request_;
+  const engine::Operator& person_;
+  const recover::Placement placement_;
   base::Clock& clock_;
   const std::string by_;
   absl::StatusOr<Backups> backups_;
@@ -412,16 +392,18 @@ absl::StatusOr<RecoverResult> Recover(const Context& context, const RecoverReque
                    "recover installs bundles as root, so it needs --trusted-signer in place of "
                    "--trust-any-signer");
   }
+  if (!request.hosts.hosts.empty()) {
+    return Failure(
+        kUsage, fmt::format("--host {}: give NAME=SSH-DESTINATION", request.hosts.hosts.front()));
+  }
   const catalog::Time began = context.env.clock.Wall();
   ASSIGN_OR_RETURN(const auto scratch,
                    maintenance::ScratchFolder::Make(context.env, context.config.state_dir));
-  ASSIGN_OR_RETURN(recover::FleetOptions options, FleetOptionsOf(context, request));
+  ASSIGN_OR_RETURN(recover::FleetOptions options,
+                   FleetOptionsOf(context, request.hosts, "recover", scratch->path()));
+  if (request.check_only) options.holder.clear();
   const std::string by =
       fmt::format("{}@{}", restore::OwnerName(::geteuid()), repository::HostName());
-  options.scratch_dir = scratch->path();
-  if (!request.check_only && !request.plan_only) {
-    options.holder = fmt::format("{} (process {}) at {}", by, ::getpid(), text::TimeText(began));
-  }
   return RecoveryRun(context, request, std::move(options), by + repository::SudoText(),
                      OpenBackups(context))
       .Run(began);

@@ -1,7 +1,6 @@
 // `recover`: looks at the hosts of a cluster, does the least that makes it whole, and checks it.
 #pragma once
 
-#include <functional>
 #include <nlohmann/json_fwd.hpp>
 #include <optional>
 #include <string>
@@ -10,6 +9,7 @@
 #include "absl/status/statusor.h"
 #include "ops/backups.h"
 #include "ops/context.h"
+#include "ops/host_job.h"
 #include "ops/point.h"
 #include "recover/execute.h"
 #include "recover/report.h"
@@ -18,15 +18,9 @@ namespace ops {
 
 struct RecoverRequest {
   std::optional<PointRequest> point;  // not set: the newest data, if any has to be restored
-  recover::Placement placement;
-  std::string ssh;
-  base::Duration timeout{0};  // of each wait
+  HostsRequest hosts;                 // only members are named
   bool check_only = false;
   bool rehearsal = false;  // on spare hosts, without keepers; nothing is written to the stores
-  bool plan_only = false;  // locks no host, and does not call `confirm`
-  // Is shown the plan, and says whether to carry it out.
-  std::function<bool(const std::string& plan)> confirm;
-  recover::Progress progress;
 };
 
 struct RecoverResult {

@@ -19,9 +19,7 @@
 #include "stores/aws_sources.h"
 
 namespace ops {
-namespace {
 
-// The same directory each time, so that a command removes what a killed one left decrypted.
 absl::StatusOr<std::string> TemporaryStateDir(base::Files& files) {
   const std::string parent = AbsolutePath(stores::EnvironmentVariable("TMPDIR"));
   const std::string path =
@@ -37,7 +35,7 @@ absl::StatusOr<std::string> TemporaryStateDir(base::Files& files) {
   return path;
 }
 
-}  // namespace
+namespace {}  // namespace
 
 absl::StatusOr<config::Store> ParseStore(repository::Environment env, const StoreLocation& where) {
   std::string location = where.location;

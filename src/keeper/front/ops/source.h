@@ -13,6 +13,10 @@
 
 namespace ops {
 
+// For a command without a configuration. It is the same directory each time, so that a command
+// removes what a killed one left decrypted.
+absl::StatusOr<std::string> TemporaryStateDir(base::Files& files);
+
 using config::StoreLocation;
 // Makes paths absolute, and takes endpoint and region from the settings of the AWS tools.
 absl::StatusOr<config::Store> ParseStore(repository::Environment env, const StoreLocation& where);

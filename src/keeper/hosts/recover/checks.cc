@@ -34,7 +34,7 @@ struct ApiClient {
 };
 
 // The host's own API server, not the load balancer that the kubeconfig names.
-absl::StatusOr<ApiClient> ConnectApi(const Fleet& fleet, const Member& member) {
+absl::StatusOr<ApiClient> ConnectApi(const engine::Fleet& fleet, const Member& member) {
   const ApiServer& server = *member.setup.api_server;
   const auto read = [&](const std::string& path) -> absl::StatusOr<std::string> {
     std::string content = ContentOf(member.files, path);
@@ -152,8 +152,9 @@ absl::Status CheckVoters(const Response& response, const std::vector<const Membe
                           fmt::join(names, ", "));
 }
 
-absl::StatusOr<std::string> CheckMembers(const Fleet& fleet, const std::vector<const Member*>& all,
-                                         uint64_t cluster_id, int64_t stored_revision) {
+absl::StatusOr<std::string> CheckMembers(const engine::Fleet& fleet,
+                                         const std::vector<const Member*>& all, uint64_t cluster_id,
+                                         int64_t stored_revision) {
   const auto responses = CompareServing(fleet, all, cluster_id, all.size());
   std::vector<std::string> faults;
   std::string seen = fmt::format("{} healthy", all.size());
@@ -183,7 +184,8 @@ absl::StatusOr<std::string> CheckMembers(const Fleet& fleet, const std::vector<c
 
 class Checker {
  public:
-  Checker(const Fleet& fleet, const OnCheck& on_check) : fleet_(fleet), on_check_(on_check) {}
+  Checker(const engine::Fleet& fleet, const OnCheck& on_check)
+      : fleet_(fleet), on_check_(on_check) {}
 
   // `check` returns what it saw.
   bool Run(const char* name, absl::FunctionRef<absl::StatusOr<std::string>()> check) const {
@@ -291,7 +293,7 @@ class Checker {
     return fmt::format("{}; not checked, because down before the recovery: {}", seen, SomeOf(down));
   }
 
-  const Fleet& fleet_;
+  const engine::Fleet& fleet_;
   const OnCheck& on_check_;
 };
 
@@ -367,13 +369,13 @@ absl::Status BacksUp(const Tunnel& tunnel, web::Client& client, const Setup& set
 
 }  // namespace
 
-absl::StatusOr<Response> CheckMember(const Fleet& fleet, const Member& member,
+absl::StatusOr<Response> CheckMember(const engine::Fleet& fleet, const Member& member,
                                      uint64_t cluster_id) {
   return CheckThrough(fleet.Connect(member.destination, member.setup, member.files), cluster_id,
                       /*explain=*/false);
 }
 
-std::vector<absl::StatusOr<Response>> CompareServing(const Fleet& fleet,
+std::vector<absl::StatusOr<Response>> CompareServing(const engine::Fleet& fleet,
                                                      const std::vector<const Member*>& members,
                                                      uint64_t cluster_id, size_t voters) {
   std::vector<absl::StatusOr<MemberClient>> clients(members.size());
@@ -407,13 +409,13 @@ absl::Status DataFault(const Response& response) {
   return base::Annotate(hashed, "its data cannot be hashed");
 }
 
-absl::Status AwaitApiServer(const Fleet& fleet, const Member& member) {
+absl::Status AwaitApiServer(const engine::Fleet& fleet, const Member& member) {
   if (!member.setup.api_server.has_value()) return absl::OkStatus();
   ASSIGN_OR_RETURN(const ApiClient client, ConnectApi(fleet, member));
   return fleet.Await([&] { return IsReady(client.api); });
 }
 
-absl::Status AdoptNode(const Fleet& fleet, const Plan& plan, const Member& member,
+absl::Status AdoptNode(const engine::Fleet& fleet, const Plan& plan, const Member& member,
                        absl::FunctionRef<void(const std::string&)> note) {
   if (!member.setup.api_server.has_value()) return absl::OkStatus();
   ASSIGN_OR_RETURN(const ApiClient client, ConnectApi(fleet, member));
@@ -465,8 +467,9 @@ absl::Status AdoptNode(const Fleet& fleet, const Plan& plan, const Member& membe
   });
 }
 
-void CheckCluster(const Fleet& fleet, const std::vector<Member>& members, uint64_t cluster_id,
-                  int64_t stored_revision, const Journal& journal, const OnCheck& on_check) {
+void CheckCluster(const engine::Fleet& fleet, const std::vector<Member>& members,
+                  uint64_t cluster_id, int64_t stored_revision, const Journal& journal,
+                  const OnCheck& on_check) {
   const Checker checker(fleet, on_check);
   std::vector<const Member*> all, servers;
   for (const Member& member : members) {
@@ -478,7 +481,7 @@ void CheckCluster(const Fleet& fleet, const std::vector<Member>& members, uint64
   if (healthy && !servers.empty()) checker.CheckKubernetes(servers, journal);
 }
 
-void CheckKeepers(const Fleet& fleet, const std::vector<Member>& members,
+void CheckKeepers(const engine::Fleet& fleet, const std::vector<Member>& members,
                   const std::string& cluster, const absl::Status& started,
                   const OnCheck& on_check) {
   std::vector<const Member*> keepers;

@@ -16,10 +16,11 @@ namespace recover {
 
 // One attempt: whether the member serves a linearizable read. AlreadyExists if it does so for
 // another cluster.
-absl::StatusOr<Response> CheckMember(const Fleet& fleet, const Member& member, uint64_t cluster_id);
+absl::StatusOr<Response> CheckMember(const engine::Fleet& fleet, const Member& member,
+                                     uint64_t cluster_id);
 
 // CheckMember() of each, and CompareData() of those that pass.
-std::vector<absl::StatusOr<Response>> CompareServing(const Fleet& fleet,
+std::vector<absl::StatusOr<Response>> CompareServing(const engine::Fleet& fleet,
                                                      const std::vector<const Member*>& members,
                                                      uint64_t cluster_id, size_t voters);
 // Fails if the member's data differs, or it cannot hash them. The user's rights and a compaction
@@ -27,11 +28,11 @@ std::vector<absl::StatusOr<Response>> CompareServing(const Fleet& fleet,
 absl::Status DataFault(const Response& response);
 
 // Until it is ready. OK if the host has none.
-absl::Status AwaitApiServer(const Fleet& fleet, const Member& member);
+absl::Status AwaitApiServer(const engine::Fleet& fleet, const Member& member);
 
 // Gives the member's Node the labels and taints of the one that it replaces, and deletes the Nodes
 // of hosts that are gone. Corrects the ConfigMaps that have its old address as the API server's.
-absl::Status AdoptNode(const Fleet& fleet, const Plan& plan, const Member& member,
+absl::Status AdoptNode(const engine::Fleet& fleet, const Plan& plan, const Member& member,
                        absl::FunctionRef<void(const std::string&)> note);
 
 using OnCheck = std::function<void(const drill::Phase&)>;
@@ -40,11 +41,12 @@ using OnCheck = std::function<void(const drill::Phase&)>;
 // waits for at most the fleet's timeout. Workers that Kubernetes had given up before the `journal`
 // began are not waited for, and those of its nodes that the data lacks fail the check. The members
 // must have reached `stored_revision`.
-void CheckCluster(const Fleet& fleet, const std::vector<Member>& members, uint64_t cluster_id,
-                  int64_t stored_revision, const Journal& journal, const OnCheck& on_check);
+void CheckCluster(const engine::Fleet& fleet, const std::vector<Member>& members,
+                  uint64_t cluster_id, int64_t stored_revision, const Journal& journal,
+                  const OnCheck& on_check);
 
 // Until every keeper says that the cluster is protected. `started` is why one could not be.
-void CheckKeepers(const Fleet& fleet, const std::vector<Member>& members,
+void CheckKeepers(const engine::Fleet& fleet, const std::vector<Member>& members,
                   const std::string& cluster, const absl::Status& started, const OnCheck& on_check);
 
 }  // namespace recover

@@ -8,7 +8,7 @@
 #include "absl/functional/function_ref.h"
 #include "base/status.h"
 #include "kube/object.h"
-#include "recover/edit.h"
+#include "recover/terms.h"
 
 namespace recover {
 namespace {

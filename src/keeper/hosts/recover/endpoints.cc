@@ -12,16 +12,16 @@ namespace {
 Host HostOfEndpoint(const capture::MemberState& member) {
   // The view does not say whether a member that it passed over has served the read.
   const bool quorum = member.quorum.ok() || (!capture::IsSurvivor(member) && member.leader != 0);
-  return {.has_data = true,
-          .running = true,
-          .response = Response{.cluster_id = member.cluster_id,
-                               .member_id = member.member_id,
-                               .revision = member.revision,
-                               .raft_index = member.raft_index,
-                               .quorum = quorum,
-                               .corrupt = member.accused,
-                               .alarm = member.alarm,
-                               .members = member.members}};
+  return {{.has_data = true,
+           .running = true,
+           .response = Response{.cluster_id = member.cluster_id,
+                                .member_id = member.member_id,
+                                .revision = member.revision,
+                                .raft_index = member.raft_index,
+                                .quorum = quorum,
+                                .corrupt = member.accused,
+                                .alarm = member.alarm,
+                                .members = member.members}}};
 }
 
 }  // namespace

@@ -10,8 +10,8 @@
 #include "base/urls.h"
 #include "bundle/check.h"
 #include "config/units.h"
-#include "recover/edit.h"
 #include "recover/encryption.h"
+#include "recover/terms.h"
 #include "restore/members.h"
 
 namespace recover {

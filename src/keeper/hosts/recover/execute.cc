@@ -8,13 +8,12 @@
 #include <utility>
 
 #include "base/check.h"
-#include "base/mutex.h"
 #include "base/status.h"
 #include "proto/rpc.pb.h"
 #include "recover/checks.h"
-#include "recover/edit.h"
 #include "recover/scripts.h"
 #include "recover/stage.h"
+#include "recover/terms.h"
 #include "restore/members.h"
 #include "text/format.h"
 
@@ -92,7 +91,11 @@ class Executor {
  public:
   Executor(const Fleet& fleet, const Observations& seen, const StoreReader& stores,
            const Progress& progress, Plan* plan)
-      : fleet_(fleet), seen_(seen), stores_(stores), progress_(progress), plan_(*plan) {}
+      : fleet_(fleet),
+        seen_(seen),
+        stores_(stores),
+        plan_(*plan),
+        stepper_(fleet, progress, plan->journal.token) {}
 
   absl::StatusOr<Executed> Run(absl::FunctionRef<absl::Status()> before_keepers) {
     RETURN_IF_ERROR(FinishEarlierCommit());
@@ -103,10 +106,15 @@ class Executor {
       if (step.kind > Step::Kind::kStartApiServers && !std::exchange(called, true))
         RETURN_IF_ERROR(before_keepers());
       const std::string title = StepTitle(step.kind);
-      Say(fmt::format("[{}/{}] {}", i + 1, plan_.steps.size() + 1, title));
-      began_ = fleet_.clock().Monotonic();
-      RETURN_IF_ERROR(base::Annotate(Do(step), fmt::format("step {}", i + 1)));
-      const base::Duration took = fleet_.clock().Monotonic() - began_;
+      const base::Duration began = fleet_.clock().Monotonic();
+      const absl::Status taken = Take(step, i + 1);
+      // Kubernetes comes first; the checks report this.
+      if (step.kind == Step::Kind::kStartKeepers) {
+        executed_.keepers = taken;
+      } else {
+        RETURN_IF_ERROR(base::Annotate(taken, fmt::format("step {}", i + 1)));
+      }
+      const base::Duration took = fleet_.clock().Monotonic() - began;
       executed_.steps.push_back({.name = title, .took = took});
       if (step.kind == Step::Kind::kStop || step.kind == Step::Kind::kStart ||
           step.kind == Step::Kind::kAwait || step.kind == Step::Kind::kStartApiServers) {
@@ -123,74 +131,82 @@ class Executor {
   }
 
  private:
-  void Say(const std::string& line) {
-    const base::MutexLock lock(mutex_);
-    progress_(line);
-  }
-  void Say(const Member& member, const std::string& what) {
-    Say(fmt::format("      {}: {} ({})", member.seat.name, what,
-                    text::SpanText(fleet_.clock().Monotonic() - began_)));
-  }
-
-  absl::Status Each(const Step& step, const char* done,
-                    const std::function<absl::Status(const Member&)>& work) {
-    return OnMembers(plan_, step.members, [&](const Member& member) {
-      RETURN_IF_ERROR(work(member));
-      Say(member, done);
-      return absl::OkStatus();
-    });
-  }
   absl::Status Change(const Member& member, const std::string& script) const {
     const base::Duration timeout = fleet_.options().timeout + Transfer().timeout;
     return fleet_.remote(member.destination).Change(script, {.timeout = timeout});
   }
 
-  absl::Status Do(const Step& step) {
-    const std::string& token = plan_.journal.token;
+  absl::Status Take(const Step& step, size_t number) {
+    const engine::Step typed{.title = StepTitle(step.kind), .tasks = TasksOf(step)};
+    if (step.kind == Step::Kind::kSwap) RETURN_IF_ERROR(Commit());
+    return stepper_.Take(typed, number, plan_.steps.size() + 1);
+  }
+
+  std::vector<engine::Task> TasksOf(const Step& step) {
+    using engine::Call, engine::Doing, engine::Script;
+    std::vector<engine::Task> tasks;
+    const auto each = [&](const char* done, const auto& action_of) {
+      for (const size_t i : step.members) {
+        const Member& member = plan_.members[i];
+        tasks.push_back({member.seat.name, member.destination, action_of(member), done});
+      }
+    };
+    const auto each_call = [&](const char* done, auto work) {
+      each(done, [work](const Member& one) {
+        return Call{[work, &one](const Doing& doing) { return work(one, doing); }};
+      });
+    };
+    const auto call = [&](auto work) { tasks.push_back({.action = Call{work}}); };
     switch (step.kind) {
       case Step::Kind::kStop:
-        return Each(step, "stopped", [&](const Member& member) {
-          return Change(member, StopScript(member.setup, fleet_.options().timeout));
+        each("stopped", [&](const Member& one) {
+          return Script{StopScript(one.setup, fleet_.options().timeout)};
         });
+        break;
       case Step::Kind::kPutBackFiles:
-        return Each(step, "written", [&](const Member& member) {
-          return WriteFiles(fleet_, member, member.install, token);
-        });
+        each("written", [](const Member& one) { return engine::Write{one.install}; });
+        break;
       case Step::Kind::kRestore:
-        return Restore();
+        call([this](const Doing& doing) { return Restore(doing.say); });
+        break;
       case Step::Kind::kSwap:
-        RETURN_IF_ERROR(Commit());
-        return Each(step, "in place", [&](const Member& member) {
-          return Change(member, SwapScript(member.setup, token));
-        });
+        each("in place",
+             [&](const Member& one) { return Script{SwapScript(one.setup, plan_.journal.token)}; });
+        break;
       case Step::Kind::kStart:
-        return Each(step, "started", [&](const Member& member) {
-          return Change(member, StartMemberScript(member.setup));
-        });
+        each("started", [](const Member& one) { return Script{StartMemberScript(one.setup)}; });
+        break;
       case Step::Kind::kAwait:
-        return AwaitStarted(step);
+        call([this, &step](const Doing&) { return AwaitStarted(step); });
+        break;
       case Step::Kind::kRemove:
-        RETURN_IF_ERROR(fleet_.Await([&] { return RemoveLost(); }));
-        return fleet_.Await([&] { return DisarmAlarmsOfRemoved(); });
+        call([this](const Doing& doing) {
+          RETURN_IF_ERROR(fleet_.Await([&] { return RemoveLost(doing.say); }));
+          return fleet_.Await([&] { return DisarmAlarmsOfRemoved(doing.say); });
+        });
+        break;
       case Step::Kind::kJoin:
-        return Each(step, "is a voter", [&](const Member& member) { return Join(member); });
+        each_call("is a voter",
+                  [this](const Member& one, const Doing& doing) { return Join(one, doing.say); });
+        break;
       case Step::Kind::kStartApiServers:
-        return Each(step, "ready", [&](const Member& member) {
-          RETURN_IF_ERROR(Change(member, StartApiServerScript(member.setup)));
-          return AwaitApiServer(fleet_, member);
-        });
+        each("", [](const Member& one) { return Script{StartApiServerScript(one.setup)}; });
+        each_call("ready",
+                  [this](const Member& one, const Doing&) { return AwaitApiServer(fleet_, one); });
+        break;
       case Step::Kind::kAdoptNodes:
-        return Each(step, "adopted", [&](const Member& member) {
-          return AdoptNode(fleet_, plan_, member,
-                           [&](const std::string& note) { Say(member, note); });
+        each_call("adopted", [this](const Member& one, const Doing& doing) {
+          return AdoptNode(fleet_, plan_, one, doing.say);
         });
+        break;
       case Step::Kind::kStartKeepers:
-        // Kubernetes comes first; the checks report this.
-        executed_.keepers =
-            Each(step, "started", [&](const Member& member) { return StartKeeper(member); });
-        return absl::OkStatus();
+        each("started", [](const Member& one) {
+          const std::optional<config::Config> config = KeeperConfigOf(one.files, one.setup);
+          return Script{StartKeeperScript(one.setup, config.value_or(config::Config()))};
+        });
+        break;
     }
-    return absl::InternalError("unknown step");
+    return tasks;
   }
 
   // Restored data that waits beside the old may be the only copy of the last writes. It goes into
@@ -204,9 +220,8 @@ class Executor {
     });
   }
 
-  absl::Status Restore() {
-    ASSIGN_OR_RETURN(staged_, Stage(fleet_, seen_, stores_, plan_,
-                                    [&](const std::string& line) { Say("      " + line); }));
+  absl::Status Restore(const Progress& say) {
+    ASSIGN_OR_RETURN(staged_, Stage(fleet_, seen_, stores_, plan_, say));
     return absl::OkStatus();
   }
 
@@ -235,7 +250,7 @@ class Executor {
   absl::Status AwaitStarted(const Step& step) {
     const Roster roster = RosterOf(seen_, {});
     std::atomic<const Member*> misfit = nullptr;
-    absl::Status awaited = Each(step, "healthy", [&](const Member& member) {
+    const auto serves = [&](const Member& member) {
       absl::Status served = fleet_.Await([&] {
         const auto response = CheckMember(fleet_, member, plan_.journal.cluster_id);
         const bool fits = response.ok() ? roster.Counts(seen_.known, *response)
@@ -254,7 +269,15 @@ class Executor {
       // This takes the time to find out whether certificates are to blame.
       served = CompareServing(fleet_, {&member}, plan_.journal.cluster_id, 1).front().status();
       return served.ok() ? absl::UnavailableError("its member came up too late") : served;
-    });
+    };
+    std::vector<engine::Task> tasks;
+    for (const size_t i : step.members) {
+      const Member& member = plan_.members[i];
+      tasks.push_back({member.seat.name, member.destination,
+                       engine::Call{[&](const engine::Doing&) { return serves(member); }},
+                       "healthy"});
+    }
+    absl::Status awaited = stepper_.Do(tasks);
     if (const Member* member = misfit) {
       return absl::AbortedError(
           member->seat.name + " has started with other members or an older revision than expected");
@@ -296,7 +319,7 @@ class Executor {
     return response.ok() ? absl::UnavailableError("the cluster has no quorum") : response.status();
   }
 
-  absl::Status RemoveLost() {
+  absl::Status RemoveLost(const Progress& say) {
     return WithVoter([&](client::Client& voter, const std::vector<catalog::Member>& listed) {
       for (const catalog::Member& one : listed) {
         const auto is_replaced = [&](const Member& member) {
@@ -313,14 +336,14 @@ class Executor {
         etcdserverpb::MemberRemoveRequest request;
         request.set_id(one.id);
         RETURN_IF_ERROR(voter.Call(client::kMemberRemove, request, kMembershipCall).status());
-        Say(fmt::format("      {}: removed", SeatOf(one).name));
+        say(fmt::format("{}: removed", SeatOf(one).name));
       }
       return absl::OkStatus();
     });
   }
 
   // An alarm outlasts the member that it names, and the cluster would go on refusing writes.
-  absl::Status DisarmAlarmsOfRemoved() {
+  absl::Status DisarmAlarmsOfRemoved(const Progress& say) {
     return WithVoter([&](client::Client& voter, const std::vector<catalog::Member>& listed) {
       etcdserverpb::AlarmRequest request;
       ASSIGN_OR_RETURN(const auto raised, voter.Call(client::kAlarm, request, kMembershipCall));
@@ -331,7 +354,7 @@ class Executor {
         request.set_memberid(id);
         request.set_alarm(alarm.alarm());
         RETURN_IF_ERROR(voter.Call(client::kAlarm, request, kMembershipCall).status());
-        Say(fmt::format("      the alarm of member {:x} is disarmed", id));
+        say(fmt::format("the alarm of member {:x} is disarmed", id));
       }
       return absl::OkStatus();
     });
@@ -377,7 +400,7 @@ class Executor {
     });
   }
 
-  absl::Status Join(const Member& member) {
+  absl::Status Join(const Member& member, const Progress& say) {
     const Setup& setup = member.setup;
     if (member.treatment == Treatment::kReplace) {
       RETURN_IF_ERROR(Change(member, ClearScript(setup, plan_.journal.token)));
@@ -393,7 +416,7 @@ class Executor {
       definition.link.clear();
       RETURN_IF_ERROR(WriteFiles(fleet_, member, {{held, definition, true}}, plan_.journal.token));
       RETURN_IF_ERROR(Change(member, StartMemberScript(setup)));
-      Say(member, "added as a learner, and started");
+      say("added as a learner, and started");
     }
     const base::Duration started = fleet_.clock().Monotonic();
     RETURN_IF_ERROR(fleet_.Await([&] { return Promote(member.seat); }));
@@ -409,18 +432,11 @@ class Executor {
     });
   }
 
-  absl::Status StartKeeper(const Member& member) const {
-    const std::optional<config::Config> config = KeeperConfigOf(member.files, member.setup);
-    return Change(member, StartKeeperScript(member.setup, config.value_or(config::Config())));
-  }
-
   const Fleet& fleet_;
   const Observations& seen_;
   const StoreReader& stores_;
-  const Progress& progress_;
   Plan& plan_;
-  base::Mutex mutex_;        // of progress_
-  base::Duration began_{0};  // of the step
+  engine::Stepper stepper_;
   std::optional<Staged> staged_;
   std::optional<MemberClient> voter_;
   size_t next_voter_ = 0;

@@ -7,6 +7,7 @@
 
 #include "absl/status/statusor.h"
 #include "drill/report.h"
+#include "engine/steps.h"
 #include "recover/fleet.h"
 #include "recover/plan.h"
 
@@ -28,8 +29,7 @@ struct StoreReader {
   std::function<absl::Status(const std::string& path)> build;
 };
 
-// Is told a line for people; one at a time.
-using Progress = std::function<void(const std::string&)>;
+using engine::Progress;
 
 // What can be checked without changing anything: AlreadyExists while a member runs at an address
 // that was declared gone, and ResourceExhausted if a host lacks room for data of this size.

@@ -1,70 +1,20 @@
-// The hosts of one run of `recover`, and the connections to them. Blocking. The const methods
-// are thread-safe; the others are for one thread.
+// A recovery cannot ask a cluster for its hosts: it finds them by the backups, the journals and the
+// members that are left. Blocking; for one thread.
 #pragma once
 
-#include <functional>
 #include <map>
-#include <memory>
 #include <optional>
 #include <string>
-#include <utility>
-#include <vector>
 
-#include "absl/functional/function_ref.h"
-#include "absl/status/statusor.h"
-#include "base/clock.h"
-#include "base/files.h"
-#include "client/client.h"
-#include "config/config.h"
-#include "recover/remote.h"
+#include "absl/status/status.h"
+#include "engine/fleet.h"
 #include "recover/roster.h"
 
 namespace recover {
 
-struct FleetOptions {
-  std::string ssh = kDefaultSsh;
-  std::string run_id;
-  std::string holder;       // who runs it, for others who try; empty: the hosts are not locked
-  std::string scratch_dir;  // private, for certificates and data
-  config::Tls tls;          // for the members; empty: each host's own
-  std::string user, password;
-  base::Duration timeout = std::chrono::minutes(5);  // of each wait
-};
-
-// A client of one member, through its host.
-class MemberClient {
+class Fleet : public engine::Fleet {
  public:
-  // A new connection may take `login` longer than the member needs.
-  MemberClient(std::unique_ptr<Tunnel> tunnel, std::unique_ptr<client::Client> client,
-               base::Duration login)
-      : tunnel_(std::move(tunnel)), client_(std::move(client)), login_(login) {}
-
-  client::Client& client() const { return *client_; }
-  absl::StatusOr<Response> Query() const;
-  // Of a linearizable read.
-  absl::StatusOr<int64_t> Revision() const;
-  // At `newest`; if the member lacks that, at `usual`; else at its own revision.
-  absl::StatusOr<Digest> DigestAt(int64_t newest, int64_t usual) const;
-  // Follows a Query() that failed in this way. Why certificates or credentials are to blame; empty
-  // if they are not.
-  std::string WhyShutOut(const absl::Status& failure) const;
-
- private:
-  std::unique_ptr<Tunnel> tunnel_;
-  std::unique_ptr<client::Client> client_;
-  base::Duration login_;
-};
-
-// Notes in each response whether its member holds the same data as the others. Each member reads
-// its whole db.
-void CompareData(const std::vector<std::pair<const MemberClient*, Response*>>& serving,
-                 size_t voters);
-
-class Fleet {
- public:
-  // The references outlive it.
-  Fleet(base::Files& files, base::Clock& clock, FleetOptions options)
-      : files_(files), clock_(clock), options_(std::move(options)) {}
+  using engine::Fleet::Fleet;
 
   // Replaces `seen->hosts` by the hosts of the placement and of every member that the evidence
   // names. AlreadyExists if somebody else has the lock of one; a host's other errors are in it.
@@ -73,33 +23,12 @@ class Fleet {
   // Follows Observe(): CompareData() of the members that have a quorum.
   void CompareMembers(const Placement& placement, Observations* seen);
 
-  // Of a destination that was observed.
-  const Remote& remote(const std::string& destination) const { return *remotes_.at(destination); }
-  absl::StatusOr<MemberClient> Connect(const std::string& destination, const Setup& setup,
-                                       const FileSet& host_files) const;
-
-  // Repeats `attempt` until it succeeds or returns AlreadyExists, for at most the timeout.
-  absl::Status Await(absl::FunctionRef<absl::Status()> attempt) const;
-
-  base::Files& files() const { return files_; }
-  base::Clock& clock() const { return clock_; }
-  const FleetOptions& options() const { return options_; }
-
  private:
   absl::Status ReadHosts(const Placement& placement, Observations* seen);
-  absl::Status Reach(const std::string& destination);
   absl::Status ReadHost(const Remote& remote, const Known& known, const Seat& seat, Host* host,
                         std::optional<MemberClient>* responding) const;
 
-  base::Files& files_;
-  base::Clock& clock_;
-  const FleetOptions options_;
-  std::map<std::string, std::unique_ptr<Remote>> remotes_;
-  std::map<std::string, absl::Status> reached_;
   std::map<std::string, std::optional<MemberClient>> responding_;  // by destination
 };
-
-// Calls `work` for each index below `count`, all at once.
-std::vector<absl::Status> InParallel(size_t count, const std::function<absl::Status(size_t)>& work);
 
 }  // namespace recover

@@ -34,23 +34,6 @@ absl::StatusOr<std::string> ConfigWithNewKeys(const std::string& text, const con
   return DocumentText(document, text);
 }
 
-std::vector<std::string> SecretFilesOf(const config::Config& config) {
-  std::vector<std::string> paths;
-  const auto add = [&](const config::Secret& secret) {
-    if (secret.source == config::Secret::Source::kFile) paths.push_back(secret.where);
-  };
-  for (const config::Store& store : config.stores) {
-    add(store.credentials);
-    paths.insert(paths.end(), {store.prune_credentials_file, store.ca_file});
-  }
-  for (const config::Cluster& cluster : config.clusters) {
-    if (cluster.user.has_value()) add(cluster.user->password);
-    add(cluster.heartbeat_url);
-  }
-  std::erase(paths, "");
-  return paths;
-}
-
 // A host that had no identity gets none.
 absl::StatusOr<std::string> WithKeysOf(const std::string& text, const config::Config& own,
                                        config::Config current) {
@@ -127,11 +110,6 @@ void AddOperatorsCredentials(const config::Config& config, const KeeperKeys& key
 }
 
 }  // namespace
-
-std::optional<config::Config> KeeperConfigOf(const FileSet& files, const Setup& setup) {
-  const auto loaded = config::Parse(ContentOf(files, setup.keeper_config), setup.keeper_config);
-  return loaded.ok() ? std::optional(loaded->config) : std::nullopt;
-}
 
 std::string KeeperCommand(const Setup& setup, const std::string& verb, const std::string& cluster) {
   const bool usual = setup.keeper_config == Setup().keeper_config;

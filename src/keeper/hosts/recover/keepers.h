@@ -10,8 +10,7 @@
 
 #include "absl/status/statusor.h"
 #include "config/config.h"
-#include "recover/edit.h"
-#include "recover/files.h"
+#include "recover/terms.h"
 
 namespace recover {
 
@@ -24,8 +23,6 @@ struct KeeperKeys {
   std::map<std::string, std::string> bucket_credentials;
 };
 
-// Nothing if the files have none that parses.
-std::optional<config::Config> KeeperConfigOf(const FileSet& files, const Setup& setup);
 // The public line of the signing key among the files; empty if there is none.
 std::string SignerOf(const FileSet& files, const Setup& setup);
 

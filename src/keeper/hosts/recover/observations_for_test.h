@@ -79,21 +79,21 @@ class DecideTest : public testing::Test {
           {.files = FilesOfMember(i), .setup = SetupOf(FilesOfMember(i))});
     }
     for (uint64_t i = 1; i <= size; ++i) {
-      host(i) = {.addresses = {AddressOf(i)},
-                 .files = FilesOfMember(i),
-                 .has_data = true,
-                 .running = true,
-                 .supervised = true,
-                 .response = Response{.cluster_id = 7,
-                                      .member_id = i,
-                                      .revision = 100,
-                                      .quorum = true,
-                                      .members = seen_.known.members}};
+      host(i) = Host{{.addresses = {AddressOf(i)},
+                      .files = FilesOfMember(i),
+                      .has_data = true,
+                      .running = true,
+                      .supervised = true,
+                      .response = Response{.cluster_id = 7,
+                                           .member_id = i,
+                                           .revision = 100,
+                                           .quorum = true,
+                                           .members = seen_.known.members}}};
     }
   }
 
   Host& host(uint64_t number) { return seen_.hosts[AddressOf(number)]; }
-  void Wipe(uint64_t number) { host(number) = {.addresses = {AddressOf(number)}}; }
+  void Wipe(uint64_t number) { host(number) = Host{{.addresses = {AddressOf(number)}}}; }
   void HoldManifest(uint64_t number) {
     host(number).files = {{HeldPath(kManifest), FilesOfMember(number).at(kManifest)}};
   }

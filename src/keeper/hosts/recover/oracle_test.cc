@@ -78,7 +78,7 @@ class World {
  private:
   Host HostAsItIs(size_t i, int64_t founded_to) const {
     const Truth is = truths_[i];
-    Host host{.addresses = {Address(i)}};
+    Host host{{.addresses = {Address(i)}}};
     if (is == Truth::kWipedHost) return host;
     host.files = seen_.known.bundles[i].files;
     host.supervised = is != Truth::kStopped;
@@ -106,7 +106,8 @@ class World {
   }
 
   static void Distort(Fault fault, Host* host) {
-    if (fault == Fault::kUnreachable) *host = {.reached = absl::UnavailableError("timed out")};
+    if (fault == Fault::kUnreachable)
+      *host = Host{{.reached = absl::UnavailableError("timed out")}};
     if (!host->response.has_value()) return;
     if (fault == Fault::kReadTimesOut) host->response->quorum = false;
     if (fault == Fault::kNoResponse || fault == Fault::kMisparsedMute) host->response.reset();

@@ -9,10 +9,10 @@
 #include <vector>
 
 #include "absl/status/statusor.h"
-#include "recover/files.h"
 #include "recover/journal.h"
 #include "recover/keepers.h"
 #include "recover/roster.h"
+#include "recover/terms.h"
 
 namespace recover {
 

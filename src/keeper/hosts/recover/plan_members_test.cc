@@ -37,7 +37,7 @@ TEST_F(DecideMemberTest, GoneMustNameAMemberAndLeaveOne) {
 }
 
 TEST_F(DecideMemberTest, OnlyUnreachableHostsGetTheAdviceToMove) {
-  host(1) = host(3) = {.reached = absl::UnavailableError("no route")};
+  host(1) = host(3) = Host{{.reached = absl::UnavailableError("no route")}};
   EXPECT_TRUE(
       Refuses("m1 at 10.0.0.1: no route. Make m1 and m3 reachable, or move with --host m1=NEW-HOST "
               "--host m3=NEW-HOST,",
@@ -266,7 +266,7 @@ TEST_F(DecideMemberTest, ALearnerThatNeverStartedMakesRoomForAReplacement) {
 
 TEST_F(DecideMemberTest, MembersAsFoundSayWhyTheyHaveNoSetup) {
   Wipe(2);
-  host(3) = {.reached = absl::UnavailableError("no route")};
+  host(3) = Host{{.reached = absl::UnavailableError("no route")}};
   const std::vector<Member> members = MembersAsFound(seen_, RosterOf(seen_, {}));
   ASSERT_EQ(members.size(), 3u);
   EXPECT_EQ(members[0].seat.name, "m1");

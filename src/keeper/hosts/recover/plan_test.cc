@@ -10,10 +10,10 @@
 #include <vector>
 
 #include "base/status.h"
-#include "recover/edit.h"
 #include "recover/encryption.h"
 #include "recover/observations_for_test.h"
 #include "recover/runbook.h"
+#include "recover/terms.h"
 
 namespace recover {
 namespace {
@@ -122,7 +122,7 @@ TEST_F(DecideTest, AMemberThatTheKubeletIsAboutToStopGetsItsManifestBack) {
 }
 
 TEST_F(DecideTest, AHostThatCannotBeReachedMustBeDeclaredGone) {
-  host(3) = {.reached = absl::UnavailableError("no route")};
+  host(3) = Host{{.reached = absl::UnavailableError("no route")}};
   EXPECT_EQ(Refusal(), absl::StatusCode::kUnavailable);
   request_.placement.gone = {"m3"};
   EXPECT_THAT(Treatments(), ElementsAre(kKeep, kKeep));
@@ -180,7 +180,7 @@ TEST_F(DecideTest, AHostWhoseBundleIsNewerThanTheSnapshotMustBeReachedOrDeclared
   seen_.known.members.resize(1);
   seen_.known.snapshot_time = std::chrono::hours(1);
   Wipe(1);
-  host(2) = host(3) = {.reached = absl::UnavailableError("no route")};
+  host(2) = host(3) = Host{{.reached = absl::UnavailableError("no route")}};
   EXPECT_THAT(Treatments(), ElementsAre(kRestore));
   seen_.known.bundles[1].taken = std::chrono::hours(2);
   EXPECT_EQ(Refusal(), absl::StatusCode::kUnavailable);
@@ -361,8 +361,8 @@ TEST_F(DecideTest, ANewHostInACloudGetsTheMembersNetworkAndNotTheOldMachinesId) 
   bundled[extra] = {.content = "KUBELET_EXTRA_ARGS=--provider-id=c://3 --node-ip=10.0.0.3\n"};
   bundled[kKubeletConfig] = {.content = "kind: K\nproviderID: c://3\nport: 1\n"};
   seen_.hosts.erase(AddressOf(3));
-  seen_.hosts["203.0.113.9"] = {.addresses = {"203.0.113.9", "10.0.0.9"},
-                                .files = {{extra, File{.content = "KUBELET_EXTRA_ARGS=\n"}}}};
+  seen_.hosts["203.0.113.9"] = Host{{.addresses = {"203.0.113.9", "10.0.0.9"},
+                                     .files = {{extra, File{.content = "KUBELET_EXTRA_ARGS=\n"}}}}};
   request_.placement.hosts = {{"m3", "203.0.113.9"}};
   ASSERT_THAT(Treatments(), ElementsAre(kKeep, kKeep, kReplace));
   const Member& moved = plan_.members[2];

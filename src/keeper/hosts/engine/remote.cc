@@ -1,4 +1,4 @@
-#include "recover/remote.h"
+#include "engine/remote.h"
 
 #include <arpa/inet.h>
 #include <fcntl.h>
@@ -23,7 +23,7 @@
 #include "base/status.h"
 #include "text/format.h"
 
-namespace recover {
+namespace engine {
 namespace {
 
 using bundle::Descriptor;
@@ -60,7 +60,7 @@ while [ -n "$(timeout 60 head -c 1)" ]; do :; done
 constexpr char kFence[] = R"sh(exec 8>/run/engram-recover.step
 flock 8
 [ "$(cut -d ' ' -f 1 /run/engram-recover.owner 2>/dev/null)" = "$run" ] ||
-  fail "the host has restarted, or another recovery has taken it over"
+  fail "the host has restarted, or another job has taken it over"
 )sh";
 
 constexpr char kTunnelScript[] = R"sh(command -v bash >/dev/null || exec nc "$host" "$port"
@@ -282,7 +282,7 @@ absl::Status Remote::Lock(const std::string& run_id, const std::string& holder) 
     if (owner.starts_with(run_id + " ")) {
       return absl::AlreadyExistsError("this is the host of another member too: check --host");
     }
-    return absl::AlreadyExistsError("another recovery is running, started by " +
+    return absl::AlreadyExistsError("another job is running, started by " +
                                     owner.substr(owner.find(' ') + 1));
   }
   run_id_ = run_id;
@@ -344,4 +344,4 @@ void Tunnel::Serve(const Remote& remote, const std::string& script) const {
   }
 }
 
-}  // namespace recover
+}  // namespace engine

@@ -1,4 +1,4 @@
-#include "recover/edit.h"
+#include "engine/edit.h"
 
 #include <fmt/format.h>
 
@@ -18,7 +18,7 @@
 #include "kube/yaml_text.h"
 #include "yaml/yaml.h"
 
-namespace recover {
+namespace engine {
 namespace {
 
 using nlohmann::json;
@@ -256,4 +256,4 @@ bool DropProviderId(FileSet* files) {
   return dropped;
 }
 
-}  // namespace recover
+}  // namespace engine

@@ -15,7 +15,7 @@
 #include "config/config.h"
 #include "restore/recovery.h"
 
-namespace recover {
+namespace engine {
 
 using bundle::kUnitSettings;
 inline constexpr char kUnitDropIns[] = "/etc/systemd/system/engram.service.d";
@@ -92,6 +92,11 @@ struct Setup {
 // Of several members on the host, it describes the one with `peer_urls`.
 Setup SetupOf(const FileSet& files, const std::vector<std::string>& peer_urls = {});
 
+// Nothing if the files have none that parses.
+std::optional<config::Config> KeeperConfigOf(const FileSet& files, const Setup& setup);
+// The credentials of its stores and clusters, the stores' CAs, and the heartbeat URLs.
+std::vector<std::string> SecretFilesOf(const config::Config& config);
+
 // The host of the first URL; empty if there is none.
 std::string HostOf(const std::vector<std::string>& urls);
 bool SameUrls(std::vector<std::string> a, std::vector<std::string> b);
@@ -100,4 +105,4 @@ bool IsKubeletArguments(const std::string& path);
 // The kubelet's --hostname-override; empty if it has none.
 std::string NodeNameOverride(const FileSet& files);
 
-}  // namespace recover
+}  // namespace engine

@@ -1,4 +1,4 @@
-#include "recover/files.h"
+#include "engine/files.h"
 
 #include <algorithm>
 #include <cstdlib>
@@ -12,8 +12,9 @@
 #include "bundle/static_pods.h"
 #include "bundle/tar.h"
 #include "config/kubeadm.h"
+#include "config/load.h"
 
-namespace recover {
+namespace engine {
 namespace {
 
 std::vector<std::string> ListOfUrls(const std::string& text) {
@@ -265,6 +266,28 @@ Setup SetupOf(const FileSet& files, const std::vector<std::string>& peer_urls) {
   return setup;
 }
 
+std::optional<config::Config> KeeperConfigOf(const FileSet& files, const Setup& setup) {
+  const auto loaded = config::Parse(ContentOf(files, setup.keeper_config), setup.keeper_config);
+  return loaded.ok() ? std::optional(loaded->config) : std::nullopt;
+}
+
+std::vector<std::string> SecretFilesOf(const config::Config& config) {
+  std::vector<std::string> paths;
+  const auto add = [&](const config::Secret& secret) {
+    if (secret.source == config::Secret::Source::kFile) paths.push_back(secret.where);
+  };
+  for (const config::Store& store : config.stores) {
+    add(store.credentials);
+    paths.insert(paths.end(), {store.prune_credentials_file, store.ca_file});
+  }
+  for (const config::Cluster& cluster : config.clusters) {
+    if (cluster.user.has_value()) add(cluster.user->password);
+    add(cluster.heartbeat_url);
+  }
+  std::erase(paths, "");
+  return paths;
+}
+
 std::string HostOf(const std::vector<std::string>& urls) {
   const auto url = base::ParseUrl(urls.empty() ? "" : urls.front());
   return url.ok() ? url->host : "";
@@ -291,4 +314,4 @@ std::string NodeNameOverride(const FileSet& files) {
   return TextAfter(flags, "--hostname-override=", " \"\n");
 }
 
-}  // namespace recover
+}  // namespace engine

@@ -7,7 +7,7 @@
 #include <optional>
 #include <vector>
 
-namespace recover {
+namespace engine {
 
 // A member's data at the newest revision that any member has reported. One that lacks it, even
 // after a linearizable read, gives an earlier one.
@@ -29,4 +29,4 @@ enum class Agreement {
 std::vector<Agreement> CompareDigests(const std::vector<std::optional<Digest>>& digests,
                                       size_t voters);
 
-}  // namespace recover
+}  // namespace engine

@@ -1,5 +1,6 @@
 // A host reached with ssh, or with a command in its place: scripts that run there as root, the
-// host's recovery lock, and connections to its ports. Blocking; const methods are thread-safe.
+// host's one lock for all jobs, and connections to its ports. Blocking; const methods are
+// thread-safe.
 #pragma once
 
 #include <atomic>
@@ -14,7 +15,7 @@
 #include "base/process.h"
 #include "bundle/descriptor.h"
 
-namespace recover {
+namespace engine {
 
 inline constexpr base::Duration kCopyTimeout = std::chrono::hours(6);  // of a db or WAL file
 inline constexpr char kDefaultSsh[] =
@@ -51,6 +52,7 @@ class Remote {
   // Takes the lock, and waits for scripts that its last holder left running. The host releases it
   // when this process ends, or has been silent for a minute. AlreadyExists names the holder.
   absl::Status Lock(const std::string& run_id, const std::string& holder);
+  bool locked() const { return !run_id_.empty(); }
   // As Run, but fails if the lock has passed to somebody else or the host has restarted.
   absl::Status Change(const std::string& script, const Transfer& transfer = {}) const;
 
@@ -90,4 +92,4 @@ class Tunnel {
   std::thread thread_;
 };
 
-}  // namespace recover
+}  // namespace engine

@@ -11,9 +11,9 @@
 
 #include "absl/status/statusor.h"
 #include "base/clock.h"
-#include "recover/files.h"
+#include "engine/files.h"
 
-namespace recover {
+namespace engine {
 
 using Renames = std::map<std::string, std::string>;  // from the old text to the new one
 
@@ -52,4 +52,4 @@ std::string WithExtraArgumentsOf(const std::string& own, const std::string& othe
 // Removes the cloud's id of the old machine from the kubelet's files. Returns whether they had one.
 bool DropProviderId(FileSet* files);
 
-}  // namespace recover
+}  // namespace engine

@@ -1,8 +1,8 @@
-#include "recover/compare.h"
+#include "engine/compare.h"
 
 #include <algorithm>
 
-namespace recover {
+namespace engine {
 namespace {
 
 bool SameData(const std::optional<Digest>& a, const std::optional<Digest>& b) {
@@ -42,4 +42,4 @@ std::vector<Agreement> CompareDigests(const std::vector<std::optional<Digest>>& 
   return agreements;
 }
 
-}  // namespace recover
+}  // namespace engine
