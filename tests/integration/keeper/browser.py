@@ -1,10 +1,12 @@
 """Chromium, for the tests of the dashboard. With ENGRAM_SCREENSHOTS=FOLDER they save what they see."""
 import contextlib
 import os
+import re
 import shutil
+import subprocess
 
 import pytest
-from rig import free_port, wait_for
+from rig import KEEPER, free_port, spawn, wait_for
 
 TOKEN = "0123456789abcdef" * 2
 LOOKS = {"light": {"viewport": {"width": 1200, "height": 900}}, "dark": {"viewport": {"width": 1200, "height": 900}, "color_scheme": "dark"},
@@ -28,6 +30,16 @@ def add_dashboard(keeper):
     token_file.write_text(TOKEN)
     keeper.configure(more=f"{keeper.more}\ndashboard: {{listen: '127.0.0.1:{port}', token_file: {token_file}}}")
     return f"http://127.0.0.1:{port}/"
+
+
+@contextlib.contextmanager
+def ui(*flags):
+    """The URL and the token of a running `engram-keeper ui`."""
+    with spawn([KEEPER, "ui", *flags], stdout=subprocess.PIPE, text=True) as process:
+        try:
+            yield next(found for line in process.stdout if (found := re.search(r"(http://\S+)\?token=(\S+)", line))).groups()
+        finally:
+            process.terminate()
 
 
 @contextlib.contextmanager

@@ -16,8 +16,10 @@ from dataclasses import dataclass
 from datetime import UTC, datetime
 
 import pytest
+from browser import ui
 from engram_testing import BIN, wait_for
 from rig import DAMAGED, HOLE, OK, SEED, UNPROVEN, b64, program, rng
+from test_dashboard_api import request
 from test_storage import Proxy, block, unblock
 from test_membership import share_store
 
@@ -328,6 +330,10 @@ def test_two_histories_on_one_timeline_are_told_apart(new_rig):
     changes = second.ok("changes", "--since", "1", "--all")
     assert "/kept/" in changes.out and "/lost/" not in changes.out and "more than one history" in changes.err, changes
     assert not second.json("history", "/lost/3")
+    with ui("--config", str(second.config)) as (url, token):
+        for resource in ("changes?since=1&all=true", "search?text=/"):
+            body = request(url, f"/api/v1/clusters/prod/{resource}", token)[2]
+            assert "/kept/" in body and "/lost/" not in body and "more than one history" in body, body
 
     # With only the start of one history and the end of the other, the plan mixes them.
     newest = str(common + 8)

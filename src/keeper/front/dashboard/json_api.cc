@@ -30,6 +30,7 @@
 #include "net/http.h"
 #include "ops/command_target.h"
 #include "ops/drill.h"
+#include "ops/forks.h"
 #include "ops/list.h"
 #include "ops/point.h"
 #include "ops/recover.h"
@@ -91,6 +92,12 @@ struct Call {
     return static_cast<int64_t>(std::min<size_t>(number, std::numeric_limits<int64_t>::max()));
   }
   changes::CommandTarget Target() const { return ops::TargetOf(context); }
+  // For what reads a range of changes. A restore point chooses its history itself.
+  ops::Backups OneHistory() const {
+    ops::Backups one = backups;
+    ops::FollowOneHistory(context, Text("timeline"), &one);
+    return one;
+  }
   // For a list, in which what is missing would pass for what never was.
   void WarnOfUnreadStores() const {
     for (const auto& [store, why] : backups.Unreachable()) {
@@ -123,7 +130,7 @@ absl::StatusOr<Json> GetJobs(const Call& call) {
 
 absl::StatusOr<Json> GetSearch(const Call& call) {
   call.WarnOfUnreadStores();
-  return Search(call.context, call.backups,
+  return Search(call.context, call.OneHistory(),
                 {.text = call.Text("text"),
                  .since = call.Point("since", "24h"),
                  .timeline = call.Text("timeline")});
@@ -209,7 +216,7 @@ absl::StatusOr<Json> GetChanges(const Call& call) {
   ASSIGN_OR_RETURN(request.all, call.Flag("all"));
   ASSIGN_OR_RETURN(request.limit, call.Number("limit", request.limit));
   ASSIGN_OR_RETURN(const history::ChangesResult result,
-                   history::Changes(call.context, call.backups, request));
+                   history::Changes(call.context, call.OneHistory(), request));
   return ToJson(result);
 }
 
@@ -251,7 +258,7 @@ absl::StatusOr<Json> GetHistory(const Call& call) {
   ASSIGN_OR_RETURN(const catalog::Timeline timeline,
                    history::FindTimeline(call.backups, call.Text("timeline")));
   ASSIGN_OR_RETURN(history::HistoryResult history,
-                   history::History(call.context, call.backups, request, timeline));
+                   history::History(call.context, call.OneHistory(), request, timeline));
   if (history.entries.size() > request.limit) {
     history.more = true;
     history.entries.erase(history.entries.begin(),
@@ -291,7 +298,7 @@ absl::StatusOr<Json> GetObject(const Call& call) {
   ASSIGN_OR_RETURN(const int64_t version, call.Revision("version"));
   if (version != 0) {
     if (!call.Text("at").empty()) return ops::Failure(ops::kUsage, "give at or version, not both");
-    ASSIGN_OR_RETURN(const Json object, history::GetVersion(call.context, call.backups, key,
+    ASSIGN_OR_RETURN(const Json object, history::GetVersion(call.context, call.OneHistory(), key,
                                                             {call.Text("timeline"), version}, {}));
     return Json{{"revision", version}, {"yaml", kube::ToYaml(object)}};
   }
@@ -316,16 +323,17 @@ absl::StatusOr<Json> GetDiff(const Call& call) {
     return ops::Failure(ops::kUsage, "give from and to, the revisions of two versions");
   }
   ASSIGN_OR_RETURN(const history::DiffResult result,
-                   history::DiffVersions(call.context, call.backups, key, from, to, {}));
+                   history::DiffVersions(call.context, call.OneHistory(), key, from, to, {}));
   return Json{{"summary", result.differences[0].summary}, {"diff", result.differences[0].diff}};
 }
 
 // Without a kubeconfig it only plans.
 absl::StatusOr<Json> GetUndelete(const Call& call) {
   ASSIGN_OR_RETURN(const int64_t change, call.Revision("change"));
+  const ops::Backups backups = call.Text("at").empty() ? call.OneHistory() : call.backups;
   ASSIGN_OR_RETURN(
       const history::UndeleteResult plan,
-      history::Undelete(call.context, call.backups,
+      history::Undelete(call.context, backups,
                         {.query = {.name = call.Text("object"), .ns = call.Text("namespace")},
                          .at = call.Point("at"),
                          .since = call.Point("since"),
