@@ -136,14 +136,18 @@ class Host:
 
 
 class Plane(contextlib.AbstractContextManager):
-    """`members` are the hosts of a cluster that was grown from one, as kubeadm does it. This process has only the store and what is kept offline."""
+    """`members` are the hosts of a cluster that was grown from one, as kubeadm does it. This process has only the store and what is kept offline.
 
-    def __init__(self, folder, server="engram", units=False):
+    `bare` hosts have no keeper until a job brings them the files of release.py."""
+
+    def __init__(self, folder, server="engram", units=False, bare=False):
         if os.geteuid() != 0 or subprocess.run(["unshare", "--mount", "--pid", "--uts", "--fork", "true"], capture_output=True).returncode:
             raise Skipped("these hosts need root and namespaces")
         self.folder, self.units, self.hosts, self.members = folder, units, [], []
         for name in ("bin", "store", "up"):
             (folder / name).mkdir(parents=True)
+        if bare:
+            (folder / "bare").touch()
         programs = {"etcd": server_program(server), **{name: f"{BIN}/{name}" for name in ("engram", "engramctl", "engram-keeper")}}
         for name, program in programs.items():
             (folder / "bin" / name).symlink_to(Path(program).resolve())

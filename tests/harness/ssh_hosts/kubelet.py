@@ -13,11 +13,21 @@ UNIT = ("setpriv", "--reuid=engram", "--regid=engram", "--clear-groups", "sh", "
 UNITS = {"engram": UNIT, "engram-keeper": ("engram-keeper", "run")}
 
 
+def keeper_pod(text):
+    """As `init` writes it, or a job rewrites it. It starts only if `ctr` has its image."""
+    image = re.search(r'image: "?([^"\s]+)', text)[1]
+    words = re.findall(r'- "?([^"\s]+)', re.search(r"command:\n((?: +- .*\n)+)", text)[1])
+    return {tuple(words)} if Path("/var/lib/containerd", image.replace("/", "_")).exists() else set()
+
+
 def pods():
     commands = set()
     for manifest in Path("/etc/kubernetes/manifests").glob("[!.]*"):
         with contextlib.suppress(FileNotFoundError):
             text = manifest.read_text()  # JSON, or YAML in kubeadm's layout
+            if "\nkind: Pod" in text and "engram-keeper" in text:
+                commands |= keeper_pod(text)
+                continue
             commands.add(tuple(json.loads(text)["spec"]["containers"][0]["command"] if text.startswith("{") else re.findall(r"^    - (.*)", text, re.M)))
     return commands
 
@@ -57,7 +67,7 @@ def main():
         for command in commands - running.keys() - (set() if kubelet else wanted):
             if time.monotonic() - started.get(command, -RESTART_SECONDS) >= RESTART_SECONDS:
                 started[command] = time.monotonic()
-                with open(f"/var/log/{command[0]}.log", "ab") as log:
+                with open(f"/var/log/{command[0]}.log", "ab") as log, contextlib.suppress(FileNotFoundError):
                     running[command] = subprocess.Popen(command, stdin=subprocess.DEVNULL, stdout=log, stderr=log)
         time.sleep(0.1)
 
