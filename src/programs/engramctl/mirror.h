@@ -21,6 +21,7 @@
 #include "absl/status/status.h"
 #include "absl/status/statusor.h"
 #include "client/client.h"
+#include "mirror_position.h"
 
 namespace etcdserverpb {
 class RequestOp;
@@ -38,30 +39,6 @@ struct MirrorOptions {
   int64_t start_revision = 0;      // 0: resume, or copy everything first
   uint64_t txn_ops_max = 128;
 };
-
-// Revisions of the destination that the mirror wrote. Its size is bounded, so it forgets the
-// shortest runs if others write in between; it never holds a revision of theirs.
-struct OwnRevisions {
-  struct Run {
-    int64_t first = 0;
-    int64_t last = 0;
-  };
-  uint64_t cluster_id = 0;
-  std::vector<Run> runs = {};
-
-  void Add(uint64_t of_cluster, int64_t revision);
-  bool Has(int64_t revision) const;
-};
-
-struct MirrorPosition {
-  uint64_t cluster_id = 0;
-  int64_t revision = 0;
-  std::string prefix;
-  OwnRevisions written = {};
-};
-std::string FormatPosition(const MirrorPosition& position);
-// False when the text is no position.
-bool ParsePosition(std::string_view text, MirrorPosition* position);
 
 class Mirror {
  public:
