@@ -7,6 +7,7 @@
 #include "base/bytes.h"
 #include "base/log.h"
 #include "base/wire.h"
+#include "mvcc/key_for_log.h"
 #include "proto/auth.pb.h"
 #include "proto/rpc.pb.h"
 #include "x509/certificate.h"
@@ -24,7 +25,7 @@ constexpr size_t kCompactorsMax = 1024;
 
 // A field of a request that goes into the log. Those that are not named here stay out of it.
 struct Logged {
-  enum Form : uint8_t { kText, kTexts, kNumber, kFlag, kId, kEnum, kPermission };
+  enum Form : uint8_t { kText, kKey, kTexts, kNumber, kFlag, kId, kEnum, kPermission };
   std::string_view name = {};  // empty: unused
   uint32_t field = 0;
   Form form = kText;
@@ -42,6 +43,9 @@ void AddLogged(const Logged& logged, std::string_view request, AuditFields* fiel
   switch (logged.form) {
     case Logged::kText:
       fields->emplace_back(logged.name, Clipped(text));
+      return;
+    case Logged::kKey:
+      fields->emplace_back(logged.name, Clipped(mvcc::KeyForLog(text)));
       return;
     case Logged::kTexts: {
       std::vector<std::string> texts;
@@ -67,8 +71,8 @@ void AddLogged(const Logged& logged, std::string_view request, AuditFields* fiel
     }
     case Logged::kPermission:
       AddLogged({logged.name, 1, Logged::kEnum, authpb::Permission::Type_descriptor}, text, fields);
-      AddLogged({"key", 2}, text, fields);
-      AddLogged({"range-end", 3}, text, fields);
+      AddLogged({"key", 2, Logged::kKey}, text, fields);
+      AddLogged({"range-end", 3, Logged::kKey}, text, fields);
       return;
   }
 }
@@ -160,7 +164,8 @@ constexpr Logged kLoggedMember = {"member-id", 1, Logged::kId};
 
 // clang-format off
 constexpr Audited kAudited[] = {
-    {"KV/DeleteRange", "delete range", Audited::kWithRangeEnd, {{{"key", 1}, {"range-end", 2}}}},
+    {"KV/DeleteRange", "delete range", Audited::kWithRangeEnd,
+     {{{"key", 1, Logged::kKey}, {"range-end", 2, Logged::kKey}}}},
     {"KV/Compact", "compact", Audited::kOnceAMinute, {{{"compact-revision", 1, Logged::kNumber}}}},
     {"Maintenance/Snapshot", "snapshot", Audited::kAlsoAtStart},
     {"Maintenance/Defragment", "defragment", Audited::kAlsoAtStart},
@@ -190,7 +195,7 @@ constexpr Audited kAudited[] = {
     {"Auth/RoleGrantPermission", "grant permission", Audited::kAlways,
      {{kLoggedRole, {"permission", 2, Logged::kPermission}}}},
     {"Auth/RoleRevokePermission", "revoke permission", Audited::kAlways,
-     {{kLoggedRole, {"key", 2}, {"range-end", 3}}}},
+     {{kLoggedRole, {"key", 2, Logged::kKey}, {"range-end", 3, Logged::kKey}}}},
 };
 // clang-format on
 
@@ -247,8 +252,8 @@ void AuditTxn(const Context& context, rpc::Call& call, const member::TxnView& tx
   std::vector<std::string> keys;
   std::vector<std::string> ends;
   for (size_t i = 0; i < deletions.size() && i < kAuditListItemsMax; ++i) {
-    keys.push_back(Clipped(deletions[i]->key));
-    ends.push_back(Clipped(deletions[i]->range_end));
+    keys.push_back(Clipped(mvcc::KeyForLog(deletions[i]->key)));
+    ends.push_back(Clipped(mvcc::KeyForLog(deletions[i]->range_end)));
   }
   AuditFields fields = CallerOf(context, call);
   fields.emplace_back("ranges", deletions.size());

@@ -179,7 +179,7 @@ absl::Status WriteSalvaged(const MemberOptions& options, const AuditedDb& from,
 void LogLosses(const AuditedDb& db, const std::string& kept) {
   for (const bolt::DamagedPage& page : db.pages) {
     LOG_WARN("dropping a damaged page; its keys are lost, or go back to an earlier state",
-             {"page", page.id}, {"held", mvcc::DescribePage(page)});
+             {"page", page.id}, {"held", mvcc::DescribePageForLog(page)});
   }
   if (db.audit.damaged && !db.audit.located)
     LOG_WARN("no checksum vouches for the remaining pages; their values may be wrong");
@@ -215,7 +215,7 @@ absl::Status Salvage(const MemberOptions& options) {
         (previous->audit.damaged && !previous->audit.located) ||
         !LosesOnlyKeysAndLeases(*previous)) {
       return absl::DataLossError(
-          bolt::DamageText(db.tx->source(), db.audit, mvcc::DescribePage) +
+          bolt::DamageText(db.tx->source(), db.audit, mvcc::DescribePageForLog) +
           ". Restore a backup. 'engramutl snapshot restore --skip-hash-check' on the db file "
           "accepts damaged values");
     }

@@ -34,7 +34,9 @@ TEST(DbDamageTest, ALongRangeVerifiesRecordsWhenItSendsThem) {
   std::string out;
   EXPECT_TRUE(bolt::IsDamage(cursor->Next(100, 1 << 20, &out, 2).status()));
   EXPECT_EQ(out, "");
-  EXPECT_THAT(std::string(t.observer.fatal.message()), testing::HasSubstr("\"k25\""));
+  EXPECT_THAT(std::string(t.observer.fatal.message()),
+              testing::AllOf(testing::HasSubstr("legible keys"),
+                             testing::Not(testing::HasSubstr("\"k25\""))));
 }
 
 TEST(DbDamageTest, AnEntryThatMeetsDamageLeavesNoPartOfItself) {

@@ -112,7 +112,7 @@ bolt::Checksums BoltBackend::ChecksumsOf(const std::string& path) {
   };
   return {.enabled = true,
           .path = path == options_.path ? options_.checksums_path : "",
-          .describe = DescribePage,
+          .describe = DescribePageForLog,
           .on_damage = on_damage};
 }
 

@@ -17,5 +17,7 @@ bolt::Checksums ChecksumsOfDb(const std::string& db_path);
 
 // Returns the page's bucket, or its revisions and keys.
 std::string DescribePage(const bolt::DamagedPage& page);
+// The same for the server's log and errors: keys that may hold secrets are only counted.
+std::string DescribePageForLog(const bolt::DamagedPage& page);
 
 }  // namespace mvcc

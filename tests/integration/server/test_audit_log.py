@@ -1,6 +1,7 @@
 """The log says who took a snapshot, deleted a range, compacted, or changed alarms, members or auth."""
 import contextlib
 import http.client
+import hashlib
 import json
 import subprocess
 
@@ -16,6 +17,10 @@ def records(node, count):
         found = [json.loads(line) for line in node.output().splitlines(keepends=True) if '"logger":"audit"' in line and line.endswith("\n")]
         return found if len(found) >= count else None
     return wait_for(f"{count} audit records", read)
+
+
+def digest(key):
+    return "sha256:" + hashlib.sha256(key.encode()).hexdigest()[:8]
 
 
 def test_each_privileged_call_names_its_caller_and_no_secret(cluster):
@@ -37,26 +42,26 @@ def test_each_privileged_call_names_its_caller_and_no_secret(cluster):
     root.ok("maintenance/alarm", {"action": "DEACTIVATE", "memberID": 255, "alarm": "NOSPACE"})
     learner = root.ok("cluster/member/add", {"peerURLs": ["http://127.0.0.1:1"], "isLearner": True})["member"]["ID"]
     root.ok("cluster/member/remove", {"ID": learner})
-    root.grant("alice", "WRITE", "x", "y")
+    root.grant("alice", "WRITE", "x-session", "y-session")
     root.ok("auth/user/changepw", {"name": "root", "password": "another-secret"})
 
     expected = [
-        {"msg": "delete range", "user": "alice", "key": "a/", "range-end": "a0", "revision-before": int(revision), "result": "OK"},
+        {"msg": "delete range", "user": "alice", "key": digest("a/"), "range-end": digest("a0"), "revision-before": int(revision), "result": "OK"},
         {"msg": "delete range", "user": "alice", "level": "warn", "result": "PERMISSION_DENIED"},
-        {"msg": "delete range in a txn", "keys": ["c\n"], "range-ends": ["d"]},
+        {"msg": "delete range in a txn", "keys": [digest("c\n")], "range-ends": ["d"]},
         {"msg": "compact", "compact-revision": int(revision)},
         {"msg": "snapshot", "result": "STARTED"}, {"msg": "snapshot"},
         {"msg": "defragment", "result": "STARTED"}, {"msg": "defragment"},
         {"msg": "change alarm", "action": "DEACTIVATE", "member-id": "ff", "alarm": "NOSPACE"},
         {"msg": "add member", "peer-urls": ["http://127.0.0.1:1"], "learner": True},
         {"msg": "remove member", "member-id": f"{int(learner):x}"},
-        {"msg": "grant permission", "role-name": "alice", "permission": "WRITE", "key": "x", "range-end": "y"},
+        {"msg": "grant permission", "role-name": "alice", "permission": "WRITE", "key": digest("x-session"), "range-end": digest("y-session")},
         {"msg": "change password", "user-name": "root"},
     ]
     for record, fields in zip(records(member, before + len(expected))[before:], expected, strict=True):
         assert record.items() >= {"user": "root", "result": "OK", **fields}.items()
         assert record["remote"].startswith("127.0.0.1:")
-    for secret in ("-password", "another-secret", "the-value", "$2a$", root.token, alice.token):
+    for secret in ("-password", "-session", "another-secret", "the-value", "$2a$", root.token, alice.token):
         assert secret not in member.output()
 
 

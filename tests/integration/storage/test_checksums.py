@@ -271,7 +271,8 @@ def test_each_use_of_a_damaged_page_ends_the_member(member: Node, path: str, bod
     with pytest.raises((OSError, http.client.HTTPException)):
         member.call(path, body)
     for line in (last_words(member), last_words(member.start(wait=False))):
-        assert f"page {page} {MISMATCH}" in line and "key-050" in line and "engram-keeper restore" in line
+        assert f"page {page} {MISMATCH}" in line and "engramutl check" in line and "engram-keeper restore" in line
+    assert not member.says("key-050")
 
 
 @pytest.mark.parametrize("place", ["value", "root"])
@@ -304,10 +305,11 @@ def test_a_lone_member_starts_on_what_is_left(member: Node, place: str) -> None:
     else:
         flip(member.db, pages_in_use(member.db.read_bytes())[place == "branch"] * PAGE + 24)
     damaged = member.db.read_bytes()
-    named = last_words(member.start(wait=False))
+    assert MISMATCH in last_words(member.start(wait=False))
+    named = run("engramutl", "check", member.data_dir).stdout
     member.args = [SALVAGE]
     assert served(member.start()) == {key: value for key, value in DATA.items() if key not in named}
-    assert ("key-" in named) == (place in DATA)
+    assert ("key-" in named) == (place in DATA) and not member.says("key-050")
     if place in DATA:  # a watcher that was up to date must list again
         assert "compacted" in member.call("/v3/kv/range", {"key": b64(place), "revision": revision + 1})[1]["message"]
     assert int(member.put("new", "v")["header"]["revision"]) > revision
