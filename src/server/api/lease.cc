@@ -6,6 +6,7 @@
 #include <memory>
 #include <optional>
 #include <utility>
+#include <vector>
 
 #include "api/access.h"
 #include "api/write.h"
@@ -47,19 +48,19 @@ void Revoke(const Context& context, rpc::CallPtr call, std::string_view request)
 
 void RespondTimeToLive(const Context& context, rpc::Call& call, int64_t id,
                        const std::optional<member::LeaseTtl>& ttl) {
-  pb::LeaseTimeToLiveResponse response;
-  response.set_id(id);
-  response.set_ttl(-1);
-  if (ttl.has_value()) {
-    response.set_ttl(ttl->remaining_seconds);
-    response.set_grantedttl(ttl->granted_seconds);
-    for (const std::string& key : ttl->keys) response.add_keys(key);
-  }
-  const absl::Status permitted =
-      CheckLeaseKeys(context, call, {response.keys().begin(), response.keys().end()});
-  if (!permitted.ok()) return call.Finish(permitted);
+  std::vector<std::string_view> keys;
+  if (ttl.has_value()) keys.assign(ttl->keys.begin(), ttl->keys.end());
+  if (const absl::Status permitted = CheckLeaseKeys(context, call, keys); !permitted.ok())
+    return call.Finish(permitted);
   rpc::Message message = context.WithHeader(context.member.store().current_revision());
-  response.AppendToString(message.bytes());
+  std::string* const out = message.bytes();
+  wire::AppendNonZero(out, 2, static_cast<uint64_t>(id));
+  wire::AppendNonZero(out, 3, static_cast<uint64_t>(ttl.has_value() ? ttl->remaining_seconds : -1));
+  if (ttl.has_value()) wire::AppendNonZero(out, 4, static_cast<uint64_t>(ttl->granted_seconds));
+  size_t bytes = out->size();
+  for (const std::string_view key : keys) bytes += 1 + wire::VarintSize(key.size()) + key.size();
+  out->reserve(bytes);
+  for (const std::string_view key : keys) wire::AppendBytes(out, 5, key);
   call.Respond(std::move(message));
 }
 

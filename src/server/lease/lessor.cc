@@ -243,14 +243,22 @@ absl::StatusOr<int64_t> Lessor::Grant(int64_t id, int64_t ttl_seconds) {
 }
 
 absl::StatusOr<std::vector<std::string>> Lessor::AttachedKeys(int64_t id) const {
+  absl::StatusOr<std::vector<std::string>> keys = Keys(id);
+  if (keys.ok()) std::sort(keys->begin(), keys->end());
+  return keys;
+}
+
+absl::StatusOr<std::vector<std::string>> Lessor::Keys(int64_t id) const {
+  constexpr size_t kSortedKeysMax = 1000;
   std::vector<std::string> keys;
   {
     std::lock_guard lock(impl_->mutex);
     const Lease* const lease = impl_->Find(id);
     if (lease == nullptr) return LeaseNotFoundError();
-    keys.assign(lease->keys.begin(), lease->keys.end());
+    keys.reserve(lease->keys.size());
+    for (const std::string& key : lease->keys) keys.push_back(key);
   }
-  std::sort(keys.begin(), keys.end());
+  if (keys.size() <= kSortedKeysMax) std::sort(keys.begin(), keys.end());
   return keys;
 }
 

@@ -102,6 +102,10 @@ KeyIndex::Slice KeyIndex::CountAt(std::string_view key, std::string_view end, in
   });
 }
 
+std::optional<Change> KeyIndex::Newest(std::string_view key, int64_t at_main) const {
+  return tree_->Newest(key, at_main);
+}
+
 std::vector<Change> KeyIndex::History(std::string_view key) const { return tree_->History(key); }
 size_t KeyIndex::live_keys() const { return tree_->live_keys(); }
 size_t KeyIndex::keys() const { return tree_->keys(); }

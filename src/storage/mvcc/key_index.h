@@ -130,6 +130,9 @@ class KeyIndex {
   Slice CountAt(std::string_view key, std::string_view end, int64_t at_main, size_t keys_max,
                 size_t* count) const;
 
+  // The key's newest change, be it a put or a tombstone.
+  std::optional<Change> Newest(std::string_view key, int64_t at_main) const;
+
   // All kept changes of a key, oldest first.
   std::vector<Change> History(std::string_view key) const;
 

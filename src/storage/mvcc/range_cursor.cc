@@ -4,6 +4,7 @@
 #include "base/check.h"
 #include "base/status.h"
 #include "base/wire.h"
+#include "mvcc/key_queue.h"
 #include "mvcc/store.h"
 #include "mvcc/store_impl.h"
 
@@ -48,6 +49,10 @@ struct RangeCursor::State {
   size_t plan_at = 0;
   uintptr_t plan_last = 0;
   int64_t count = -1;
+  // Keys in order and without values come from the index alone, in the place of records and a plan.
+  const bool lists_keys = query.keys_only && InKeyOrder(query);
+  KeyQueue keys;
+  uint64_t key_bytes = 0;  // of all that were pushed, as in a response but without their tags
 
   absl::Status TakePoint();
   absl::Status MoveToNewDb();
@@ -56,7 +61,7 @@ struct RangeCursor::State {
   absl::Status AllSorted();
   void SliceFromPlan();
   absl::Status Refill();
-  bool AtHand() const { return next_record < records.size(); }
+  bool AtHand() const { return next_record < records.size() || !keys.empty(); }
   absl::Status Count();
 };
 
@@ -86,6 +91,8 @@ absl::Status RangeCursor::State::TakePoint() {
   walked = 0;
   more = false;
   plan.clear();
+  keys = {};
+  key_bytes = 0;
   count = -1;
   {
     std::shared_lock lock(store.impl_->lock);
@@ -106,19 +113,23 @@ absl::Status RangeCursor::State::MoveToNewDb() {
 
 absl::Status RangeCursor::State::SliceFromIndex() {
   std::vector<Revision> revisions;
-  const auto visit = [&](std::string_view, const KeyState& state) {
+  const auto visit = [&](std::string_view found, const KeyState& state) {
     if (query.limit > 0 && walked == query.limit) {
       more = true;
       return false;
     }
     ++walked;
-    revisions.push_back(state.mod);
+    if (lists_keys) {
+      keys.Push(found, state);
+      const size_t bytes = EncodedSize(KeyOnly(found, state));
+      key_bytes += base::wire::VarintSize(bytes) + bytes;
+    } else {
+      revisions.push_back(state.mod);
+    }
     return true;
   };
   ASSIGN_OR_RETURN(walking, walk->Slice(visit));
   next_record = 0;
-  if (query.keys_only)
-    return FetchRecords(store, point, revisions, &records);  // a plan parses them
   return LocateRecords(store, point, revisions, &records);
 }
 
@@ -196,6 +207,9 @@ absl::StatusOr<RangeCursor::Size> RangeCursor::State::MakePlan(uint32_t field) {
     }
     records.clear();
   }
+  if (lists_keys)
+    size.bytes =
+        key_bytes + static_cast<uint64_t>(walked) * base::wire::VarintSize(uint64_t{field} << 3);
   records.shrink_to_fit();
   RETURN_IF_ERROR(Count());
   size.more = more;
@@ -220,9 +234,14 @@ absl::StatusOr<RangeCursor::Chunk> RangeCursor::Next(size_t keys_max, uint64_t b
     RETURN_IF_ERROR(state.Refill());
     while (state.AtHand() && static_cast<size_t>(chunk.returned) < keys_max &&
            out->size() - size_before < bytes_max) {
-      if (!state.query.keys_only) PrefetchBehind(state.records, state.next_record);
-      copied.push_back(state.records[state.next_record++]);
-      RETURN_IF_ERROR(AppendRecord(state.query, copied.back(), field, out));
+      if (state.lists_keys) {
+        const KeyQueue::Entry entry = state.keys.Pop();
+        AppendKeyOnly(field, entry.key, entry.state, out);
+      } else {
+        if (!state.query.keys_only) PrefetchBehind(state.records, state.next_record);
+        copied.push_back(state.records[state.next_record++]);
+        RETURN_IF_ERROR(AppendRecord(state.query, copied.back(), field, out));
+      }
       ++chunk.returned;
       if (copied.size() == kRecordsPerVerify) RETURN_IF_ERROR(verify());
       // At once, since the last chunk should know that it is the last.

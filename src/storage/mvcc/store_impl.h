@@ -16,6 +16,7 @@
 #include "mvcc/compaction.h"
 #include "mvcc/event_builder.h"
 #include "mvcc/key_index.h"
+#include "mvcc/key_value.h"
 #include "mvcc/rw_lock.h"
 #include "mvcc/store.h"
 
@@ -121,6 +122,10 @@ absl::StatusOr<std::vector<std::string_view>> SortedRecords(const Store& store,
 // Appends a record as the query wants it: whole, or without its value.
 absl::Status AppendRecord(const RangeQuery& query, std::string_view stored, uint32_t field,
                           std::string* out);
+
+// What a range without values shows of a key.
+KeyValue KeyOnly(std::string_view key, const KeyState& state);
+void AppendKeyOnly(uint32_t field, std::string_view key, const KeyState& state, std::string* out);
 
 // Whether `k` lies in the interval as requests give it.
 bool InInterval(std::string_view k, std::string_view key, std::string_view end);

@@ -1,5 +1,6 @@
 // Range queries: the steps of RangeRequest, in the order and with the quirks that clients know.
 #include <algorithm>
+#include <compare>
 
 #include "base/check.h"
 #include "base/prefetch.h"
@@ -16,6 +17,7 @@ struct Item {
   KeyState state;
   std::string_view stored;  // in the pinned view; fetched when needed
   std::string_view value;   // for sorting by value
+  size_t place = 0;         // in key order
 };
 
 bool HasFilters(const RangeQuery& query) {
@@ -49,16 +51,20 @@ void AppendAsField(uint32_t field, const KeyValue& kv, std::string* out) {
   AppendKeyValue(kv, out);
 }
 
-void AppendKeyOnly(uint32_t field, std::string_view key, const KeyState& state, std::string* out) {
+}  // namespace
+
+KeyValue KeyOnly(std::string_view key, const KeyState& state) {
   KeyValue kv;
   kv.key = key;
   kv.create_revision = state.created;
   kv.mod_revision = state.mod.main;
   kv.version = state.version;
-  AppendAsField(field, kv, out);
+  return kv;
 }
 
-}  // namespace
+void AppendKeyOnly(uint32_t field, std::string_view key, const KeyState& state, std::string* out) {
+  AppendAsField(field, KeyOnly(key, state), out);
+}
 
 absl::Status AppendRecord(const RangeQuery& query, std::string_view stored, uint32_t field,
                           std::string* out) {
@@ -124,33 +130,40 @@ void PrefetchBehind(std::span<const std::string_view> records, size_t at) {
 
 namespace {
 
-// Sorts by anything but the key; ties have no promised order, and keep the key's.
+// Sorts by anything but the key; ties have no promised order, and keep the key's. What lies beyond
+// the limit stays unsorted.
 void Sort(const RangeQuery& query, std::vector<Item>* items) {
-  const auto compare = [&](const Item& a, const Item& b) {
+  const auto compare = [&](const Item& a, const Item& b) -> std::strong_ordering {
     switch (query.sort_target) {
       case SortTarget::kKey:
-        return false;  // they are in key order
+        break;  // they are in key order
       case SortTarget::kVersion:
-        return a.state.version < b.state.version;
+        return a.state.version <=> b.state.version;
       case SortTarget::kCreate:
-        return a.state.created < b.state.created;
+        return a.state.created <=> b.state.created;
       case SortTarget::kMod:
-        return a.state.mod.main < b.state.mod.main;
+        return a.state.mod.main <=> b.state.mod.main;
       case SortTarget::kValue:
-        return a.value < b.value;
+        return a.value <=> b.value;
     }
-    return false;
+    return std::strong_ordering::equal;
   };
   if (query.sort_target == SortTarget::kKey) {
     if (query.sort_order == SortOrder::kDescend) std::reverse(items->begin(), items->end());
     return;
   }
-  if (query.sort_order == SortOrder::kDescend) {
-    std::stable_sort(items->begin(), items->end(),
-                     [&](const Item& a, const Item& b) { return compare(b, a); });
-  } else {
-    std::stable_sort(items->begin(), items->end(), compare);
+  const bool descending = query.sort_order == SortOrder::kDescend;
+  const auto before = [&](const Item& a, const Item& b) {
+    const std::strong_ordering order = descending ? compare(b, a) : compare(a, b);
+    return order != std::strong_ordering::equal ? order == std::strong_ordering::less
+                                                : a.place < b.place;
+  };
+  auto end = items->end();
+  if (query.limit > 0 && query.limit < std::ssize(*items)) {
+    end = items->begin() + query.limit;
+    std::nth_element(items->begin(), end, items->end(), before);
   }
+  std::sort(items->begin(), end, before);
 }
 
 }  // namespace
@@ -303,7 +316,7 @@ absl::StatusOr<std::vector<std::string_view>> SortedRecords(const Store& store,
   while (going) {
     const auto visit = [&](std::string_view, const KeyState& state) {
       ++result->count;
-      if (Passes(query, state)) items.push_back({state, {}, {}});
+      if (Passes(query, state)) items.push_back({state, {}, {}, items.size()});
       cut = early_limit && static_cast<int64_t>(items.size()) > query.limit;
       return !cut;
     };

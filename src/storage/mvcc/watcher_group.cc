@@ -4,8 +4,10 @@
 #include <algorithm>
 #include <limits>
 #include <map>
+#include <optional>
 #include <set>
 #include <utility>
+#include <vector>
 
 #include "base/check.h"
 #include "mvcc/event_builder.h"
@@ -26,6 +28,8 @@ constexpr size_t kHistoryBytes = 1u << 20;
 // Pairs of event and watcher after which a slice of history ends: where many watch the same keys,
 // their stream is full after the first few, and what was matched for the others was in vain.
 constexpr size_t kHistoryMatches = 8192;
+// Of the index, under its lock, for a slice of a cohort that watches single keys.
+constexpr size_t kHistoryLookups = 4096;
 
 }  // namespace
 
@@ -34,6 +38,28 @@ struct WatchCohort {
   std::vector<Watcher*> members;
   IntervalTree<Watcher*> tree;
   size_t prev_kv = 0;  // members that want previous values
+  size_t ranges = 0;   // members that watch more than one key
+  bool dense = false;  // its keys have changed too often to look each change up
+
+  // The revisions up to `up_to` that change a member's key, ascending. Nothing if only a scan of
+  // the history can tell.
+  std::optional<std::vector<int64_t>> RevisionsIn(const KeyIndex& index, int64_t up_to) {
+    if (ranges > 0 || dense || members.size() > kHistoryLookups) return std::nullopt;
+    std::vector<int64_t> found;
+    for (const Watcher* const watcher : members) {
+      for (int64_t at = up_to; at >= next;) {
+        const std::optional<Change> change = index.Newest(watcher->spec_.key, at);
+        if (!change.has_value() || change->revision.main < next) break;
+        found.push_back(change->revision.main);
+        at = found.back() - 1;
+        dense = found.size() > kHistoryLookups;
+        if (dense) return std::nullopt;
+      }
+    }
+    std::ranges::sort(found);
+    found.erase(std::unique(found.begin(), found.end()), found.end());
+    return found;
+  }
 
   void Add(Watcher* watcher) {
     watcher->state_ = Watcher::State::kCatchingUp;
@@ -42,6 +68,7 @@ struct WatchCohort {
     watcher->interval_ = tree.Add(watcher->spec_.key, watcher->spec_.range_end, watcher);
     members.push_back(watcher);
     if (watcher->spec_.prev_kv) ++prev_kv;
+    if (!watcher->spec_.range_end.empty()) ++ranges;
   }
   void Remove(Watcher* watcher) {
     tree.Remove(watcher->interval_);
@@ -49,6 +76,7 @@ struct WatchCohort {
     members[watcher->cohort_slot_] = members.back();
     members.pop_back();
     if (watcher->spec_.prev_kv) --prev_kv;
+    if (!watcher->spec_.range_end.empty()) --ranges;
     watcher->cohort_ = nullptr;
   }
 };
@@ -399,8 +427,10 @@ absl::Status WatcherGroup::Impl::FromDb(WatchCohort* cohort, int64_t up_to, size
   const Store::Impl& impl = *store.impl_;
   // Pinned before the compact revision is looked at: nothing that a compaction from then on removes
   // is missing.
+  std::optional<std::vector<int64_t>> wanted;
   const ViewPtr view = [&] {
     std::shared_lock lock(impl.lock);
+    wanted = cohort->RevisionsIn(impl.index, up_to);
     return impl.View(store.backend());
   }();
   if (cohort->next < store.compact_revision()) {
@@ -462,7 +492,19 @@ absl::Status WatcherGroup::Impl::FromDb(WatchCohort* cohort, int64_t up_to, size
     }
     return true;
   };
-  absl::Status scanned = view->Scan(Revision{cohort->next, 0}, visit);
+  absl::Status scanned;
+  if (wanted.has_value()) {
+    bool going = true;
+    for (auto main = wanted->begin(); main != wanted->end() && going && scanned.ok(); ++main) {
+      scanned = view->Scan(Revision{*main, 0}, [&](const Record& record) {
+        if (record.revision.main != *main) return false;
+        going = visit(record);
+        return going;
+      });
+    }
+  } else {
+    scanned = view->Scan(Revision{cohort->next, 0}, visit);
+  }
   if (scanned.ok()) scanned = status;
   if (!scanned.ok()) {
     builder.Clear();

@@ -11,6 +11,7 @@
 #include "bolt/damage.h"
 #include "member/apply/txn_size.h"
 #include "member/errors.h"
+#include "mvcc/key_for_log.h"
 #include "mvcc/key_value.h"
 
 namespace member {
@@ -39,7 +40,7 @@ absl::StatusOr<mvcc::KeyValue> DecodeRecordOf(std::string_view key, std::string_
   ASSIGN_OR_RETURN(const mvcc::KeyValue kv, mvcc::DecodeKeyValue(stored));
   if (kv.key == key) return kv;
   return base::MakeStatus(absl::StatusCode::kDataLoss, "the db record of key {} is damaged",
-                          base::JsonString(key));
+                          base::JsonString(mvcc::KeyForLog(key)));
 }
 
 // Ends the process when a write fails half way: ending the transaction would publish that half.
@@ -95,11 +96,12 @@ class WriteSource final : public CompareSource {
 class ReadSource final : public CompareSource {
  public:
   ReadSource(const mvcc::Store& store, int64_t revision) : store_(store), revision_(revision) {}
-  absl::Status Visit(std::string_view key, std::string_view range_end, bool /*want_value*/,
+  absl::Status Visit(std::string_view key, std::string_view range_end, bool want_value,
                      absl::FunctionRef<bool(const mvcc::KeyValue&)> visit) override {
     std::string found;
-    const auto result =
-        store_.Range({.key = key, .range_end = range_end, .revision = revision_}, &found);
+    const auto result = store_.Range(
+        {.key = key, .range_end = range_end, .revision = revision_, .keys_only = !want_value},
+        &found);
     RETURN_IF_ERROR(result.status());
     wire::Reader r(found);
     while (r.Next()) {
@@ -248,6 +250,14 @@ void AppendHeader(int64_t revision, std::string* out) {
   wire::AppendBytes(out, kHeader, header);
 }
 
+// What precedes a response of `bytes` in a TxnResponse. `field` is its kind in the ResponseOp.
+void AppendOpHead(uint32_t field, size_t bytes, std::string* out) {
+  wire::AppendTag(out, kTxnResponses, wire::Type::kBytes);
+  wire::AppendVarint(out, 1 + wire::VarintSize(bytes) + bytes);
+  wire::AppendTag(out, field, wire::Type::kBytes);
+  wire::AppendVarint(out, bytes);
+}
+
 // One put within a transaction; the body of its response other than the header goes to *out.
 absl::Status ExecutePut(mvcc::WriteTxn& txn, const PutView& put, std::string* out) {
   std::string_view value = put.value;
@@ -285,9 +295,12 @@ class Executor {
       uint32_t field = 0;
       RETURN_IF_ERROR(RunOp(op, &response, &field));
       if (given_up_) continue;
-      std::string response_op;
-      if (field != 0) wire::AppendBytes(&response_op, field, response);
-      wire::AppendBytes(out, kTxnResponses, response_op);
+      if (field == 0) {
+        wire::AppendBytes(out, kTxnResponses, "");
+      } else {
+        AppendOpHead(field, response.size(), out);
+        out->append(response);
+      }
     }
     return absl::OkStatus();
   }
@@ -442,6 +455,25 @@ absl::StatusOr<Outcome> ApplyTxnWrites(mvcc::Store& store, const lease::Lessor& 
 
 namespace {
 
+// Its size is found out first, so that its records are copied once, into memory that need not grow.
+absl::Status AppendLongRangeOp(const mvcc::Store& store, const mvcc::RangeQuery& query,
+                               std::string_view header, uint64_t body_bytes_max,
+                               std::string* body) {
+  ASSIGN_OR_RETURN(const auto cursor, mvcc::RangeCursor::Open(store, query));
+  ASSIGN_OR_RETURN(const mvcc::RangeCursor::Size size, cursor->Plan());
+  std::string tail;
+  AppendRangeTail({.count = size.count, .more = size.more}, &tail);
+  const size_t bytes = header.size() + size.bytes + tail.size();
+  if (body->size() + bytes > body_bytes_max) return AnswerTooLargeError();
+
+  AppendOpHead(kOpRange, bytes, body);
+  body->reserve(body->size() + bytes);
+  body->append(header);
+  RETURN_IF_ERROR(cursor->Next(SIZE_MAX, UINT64_MAX, body).status());
+  body->append(tail);
+  return absl::OkStatus();
+}
+
 absl::StatusOr<Outcome> ReadTxnAt(const mvcc::Store& store, const TxnView& request,
                                   int64_t revision, uint64_t range_bytes_max) {
   ReadSource source(store, revision);
@@ -459,12 +491,15 @@ absl::StatusOr<Outcome> ReadTxnAt(const mvcc::Store& store, const TxnView& reque
     mvcc::RangeQuery query = std::get<RangeView>(op).query;
     if (query.revision <= 0) query.revision = revision;
     if (query.revision > revision) return mvcc::FutureRevisionError();
+    if (!query.range_end.empty() && !query.count_only && query.limit != 1) {
+      RETURN_IF_ERROR(AppendLongRangeOp(store, query, response, range_bytes_max, &outcome.body));
+      continue;
+    }
     ASSIGN_OR_RETURN(const mvcc::RangeResult result, store.Range(query, &response));
     AppendRangeTail(result, &response);
     if (outcome.body.size() + response.size() > range_bytes_max) return AnswerTooLargeError();
-    std::string response_op;
-    wire::AppendBytes(&response_op, kOpRange, response);
-    wire::AppendBytes(&outcome.body, kTxnResponses, response_op);
+    AppendOpHead(kOpRange, response.size(), &outcome.body);
+    outcome.body.append(response);
   }
   return outcome;
 }
