@@ -267,17 +267,19 @@ class FirstElection : private TestCluster {
   explicit FirstElection(bool advance) : TestCluster(/*seed=*/1) {
     for (auto& node : nodes_) node->options.initial_election_tick_advance = advance;
   }
-  base::Duration Time() {
+  base::Duration Time(size_t started) {
     const base::Duration begun = clock_.now;
-    StartAll();
+    for (size_t i = 0; i < started; ++i) EXPECT_OK(nodes_[i]->Start());
     EXPECT_TRUE(Until([this] { return nodes_[0]->member->term() > 1; }));
     return clock_.now - begun;
   }
 };
 
 TEST(FirstElectionTest, TickAdvanceSkipsAllButTwoTicksOfTheTimeout) {
-  EXPECT_EQ(FirstElection(false).Time() - FirstElection(true).Time(),
-            std::chrono::milliseconds(800));
+  for (const size_t started : {3U, 2U}) {
+    EXPECT_EQ(FirstElection(false).Time(started) - FirstElection(true).Time(started),
+              std::chrono::milliseconds(800));
+  }
 }
 
 }  // namespace

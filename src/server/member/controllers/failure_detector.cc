@@ -29,7 +29,9 @@ void FailureDetector::Tick(base::Duration now) {
   const auto is_reached = [this](raft::NodeId id) {
     return id != context_.id && context_.transport.ActiveSince(id).has_value();
   };
-  if (std::count_if(voters.begin(), voters.end(), is_reached) < 2) return;
+  // etcd waits for two peers. A cluster that has never had a leader has none to disturb.
+  const bool is_new = context_.options.pre_vote && node.term() <= 1;
+  if (std::count_if(voters.begin(), voters.end(), is_reached) < (is_new ? 1 : 2)) return;
   advance_until_ = base::Duration::min();
 
   // The two ticks that are left let the heartbeat of a leader arrive.
