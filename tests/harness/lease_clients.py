@@ -96,6 +96,7 @@ class Client:
     def on_response(self, response, now):
         lease = response[2]
         if 3 in response:
+            self.owner.longest_silence = max(self.owner.longest_silence, now - self.answered.get(lease, now))
             self.due[lease], self.answered[lease] = now + self.owner.ttl / 3, now
         else:
             self.owner.expired.add(lease)
@@ -110,6 +111,7 @@ class LeaseClients(contextlib.AbstractContextManager):
         self.nodes, self.ttl, self.draw = nodes, ttl, random.Random(seed)
         self.leases = range(1 << 40, (1 << 40) + leases)
         self.expired, self.given_up = set(), set()
+        self.longest_silence = self.longest_turn = 0.0  # between two responses for a lease; of this thread, which adds to the first
         self.selector = selectors.DefaultSelector()
         self.clients = [Client(self, self.leases[turn::clients], turn) for turn in range(clients)]
         self.stopping = threading.Event()
@@ -144,12 +146,14 @@ class LeaseClients(contextlib.AbstractContextManager):
 
     def run(self):
         while not self.stopping.is_set():
+            began = time.monotonic()
             for key, _ in self.selector.select(0.02):
                 self.attempt(key.data, key.data.receive)
             now = time.monotonic()
             for client in self.clients:
                 if client.next_round <= now:
                     self.attempt(client, client.send_due, now)
+            self.longest_turn = max(self.longest_turn, time.monotonic() - began)
 
     @staticmethod
     def attempt(client, step, *args):

@@ -77,6 +77,8 @@ def test_no_lease_ends_through_freezes_kills_and_moves_of_the_leader(round_trip_
             fault(cluster)
             time.sleep(ttl + 3)  # a new leader adds up to two election timeouts
             print(f"{kind}, {round_trip_ms} ms, {fault.__name__}: {len(clients.expired)} expired, {len(clients.given_up)} without a response for a TTL")
+            print(f"  longest silence {clients.longest_silence:.1f} s; the clients' thread lagged by up to {clients.longest_turn:.1f} s")
+            clients.longest_silence = clients.longest_turn = 0.0
         calm = time.monotonic()
         wait_for("a renewal of each lease", lambda: clients.all_answered_since(calm))
         alive = len(cluster.leader().ok("/v3/lease/leases").get("leases", []))
