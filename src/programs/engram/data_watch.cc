@@ -4,6 +4,7 @@
 #include <optional>
 #include <string>
 #include <utility>
+#include <vector>
 
 #include "base/files.h"
 #include "base/log.h"
@@ -11,6 +12,7 @@
 #include "host.h"
 #include "member/lost_log.h"
 #include "member/stored_log.h"
+#include "rescued_db.h"
 #include "wal/scan.h"
 
 namespace engram {
@@ -27,9 +29,11 @@ struct DataWatch {
   prometheus::Gauge& missing;
   prometheus::Gauge& db_disk_free;
   prometheus::Gauge& wal_disk_free;
+  std::function<void()> end_clients;
   std::function<void(const absl::Status&)> fatal;
   std::optional<base::Duration> logged_at = std::nullopt;
   uint64_t checks = 0;
+  bool rescuing = false;
 
   void MeasureDisks() const {
     const auto measure = [](const std::string& directory, prometheus::Gauge& gauge) {
@@ -49,6 +53,41 @@ struct DataWatch {
     return scan->metadata.node_id == watched.id() && !restored;
   }
 
+  // A copy of an idle member's files may have everything.
+  bool CopyLacksEntries() const {
+    const auto scan = wal::ValidSnapshotRecords(base::PosixFiles(), paths.wal_dir);
+    return !scan.ok() || scan->state.commit < watched.committed_index();
+  }
+
+  // The process stays for as long as it has the only copy.
+  void Rescue() {
+    const absl::Status rescued = RescueDb(watched);
+    if (rescued.ok()) return fatal(CheckNoRescuedDb(watched.options()));
+    if (!IsReminderDue()) return;
+    LOG_ERROR(
+        "an older copy has replaced this member's files, and the later writes cannot be saved yet; "
+        "do not stop it, but make room in its data directory",
+        {"error", rescued});
+  }
+
+  bool IsReminderDue() {
+    const base::Duration now = base::SystemClock().Monotonic();
+    if (logged_at.has_value() && now - *logged_at < kDataReminderInterval) return false;
+    logged_at = now;
+    return true;
+  }
+
+  void OnLogReplaced() {
+    const bool is_alone = watched.membership()->Voters() == std::vector{watched.id()};
+    if (!is_alone || !MayBeOwnOlderLog()) return fatal(NoteReplacedLog());
+    end_clients();
+    if (!CopyLacksEntries()) return fatal(NoteReplacedLog());
+    rescuing = true;
+    logged_at.reset();
+    missing.Set(1);
+    Rescue();
+  }
+
   // Only this process knows that the copy lacks what it has acknowledged. With it, the member could
   // elect a leader that lacks those writes too.
   absl::Status NoteReplacedLog() const {
@@ -65,6 +104,7 @@ struct DataWatch {
   // Other errors prove nothing, and those of a failing disk reach the member by its own writes.
   void Check() {
     MeasureDisks();
+    if (rescuing) return Rescue();
     if (++checks % kChecksPerMemoryMeasure == 0) MeasureMemory();
     base::Files& files = base::PosixFiles();
     const uint64_t written =
@@ -72,16 +112,14 @@ struct DataWatch {
     const auto segments = wal::ListSegments(files, paths.wal_dir);
     if (segments.ok() && !segments->empty() && !wal_dir->IsInPlace().value_or(true) &&
         base::Exists(files, paths.wal_dir)) {
-      return fatal(NoteReplacedLog());
+      return OnLogReplaced();
     }
 
     const bool lacks_log = segments.ok() ? segments->empty() || segments->back().sequence < written
                                          : absl::IsNotFound(segments.status());
     const bool lacks_any = lacks_log || absl::IsNotFound(files.Stat(paths.db).status());
     missing.Set(lacks_any ? 1 : 0);
-    const base::Duration now = base::SystemClock().Monotonic();
-    if (!lacks_any || (logged_at.has_value() && now - *logged_at < kDataReminderInterval)) return;
-    logged_at = now;
+    if (!lacks_any || !IsReminderDue()) return;
     LOG_ERROR(
         "this member's data was deleted or moved, and will be lost when it stops; move it back, or "
         "run 'engramctl snapshot save' now",
@@ -92,7 +130,7 @@ struct DataWatch {
 }  // namespace
 
 absl::StatusOr<std::unique_ptr<Repeating>> WatchDataFiles(
-    member::Member& member, base::Metrics& metrics,
+    member::Member& member, base::Metrics& metrics, std::function<void()> end_clients,
     std::function<void(const absl::Status&)> fatal) {
   const member::DataPaths paths = member::PathsOf(member.options());
   ASSIGN_OR_RETURN(std::unique_ptr<base::File> wal_dir, base::PosixFiles().Open(paths.wal_dir, {}));
@@ -108,6 +146,7 @@ absl::StatusOr<std::unique_ptr<Repeating>> WatchDataFiles(
                   .missing = missing,
                   .db_disk_free = disk_free("db"),
                   .wal_disk_free = disk_free("wal"),
+                  .end_clients = std::move(end_clients),
                   .fatal = std::move(fatal)};
   watch.MeasureDisks();
   return std::make_unique<Repeating>(kDataCheckInterval, [data = std::move(watch)]() mutable {

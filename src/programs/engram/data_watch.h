@@ -13,9 +13,11 @@
 namespace engram {
 
 // Logs and exports that the db or the WAL is gone. Calls `fatal` if another WAL has taken the place
-// of the member's; an older copy of its own also counts as a lost log. `member` and `metrics`
-// outlive the result.
+// of the member's; an older copy of its own also counts as a lost log. A lone member then calls
+// `end_clients`, after which no client may get a response, and rescues its db first. `member` and
+// `metrics` outlive the result.
 absl::StatusOr<std::unique_ptr<Repeating>> WatchDataFiles(
-    member::Member& member, base::Metrics& metrics, std::function<void(const absl::Status&)> fatal);
+    member::Member& member, base::Metrics& metrics, std::function<void()> end_clients,
+    std::function<void(const absl::Status&)> fatal);
 
 }  // namespace engram

@@ -10,6 +10,7 @@
 #include "api/web_pages.h"
 #include "auth/options.h"
 #include "base/log.h"
+#include "base/mutex.h"
 #include "base/status.h"
 #include "data_watch.h"
 #include "discovery.h"
@@ -33,6 +34,7 @@
 #include "repair/service.h"
 #include "repair/voucher.h"
 #include "replace/cluster_record.h"
+#include "rescued_db.h"
 #include "scrubber.h"
 #include "self_replacement.h"
 #include "server_options.h"
@@ -177,6 +179,8 @@ struct Server::Parts {
   std::unique_ptr<api::CorruptionChecker> corruption_checker;
   std::unique_ptr<Scrubber> scrubber;
   PeerDoor peer_door;
+  base::Mutex clients_mutex;  // between the start and `data_watch`, for the next two
+  bool clients_ended = false;
   std::unique_ptr<net::Server> client_server;
   std::unique_ptr<net::Server> peer_server;
   std::unique_ptr<net::Server> metrics_server;
@@ -222,7 +226,10 @@ absl::Status Server::Run() {
       if (!ended.ok()) action = supervisor_.OnEnd(ending);
     }
     if (action == Action::kRefuse) return Refuse(ended, loss);
-    if (action == Action::kReopen) {
+    if (ending.fault == member::Fault::kDisputedDb) {
+      LOG_WARN("autopilot restarts the member to check a db that it has received",
+               {"error", ended});
+    } else if (action == Action::kReopen) {
       LOG_ERROR("the db file is damaged; autopilot restarts the member to repair it",
                 {"error", ended});
     } else if (const std::optional<replace::Cause> cause = supervisor_.loss()) {
@@ -329,17 +336,26 @@ absl::Status Server::Start() {
   RETURN_IF_ERROR(ListenForPeers(*p.peer_server, config_, p.tls, quotas, p.peer_door));
   p.member_options =
       MemberOptionsOf(config_, retention, gates, *std::move(cluster), *p.url_matcher);
+  RETURN_IF_ERROR(CheckNoRescuedDb(*p.member_options));
   ASSIGN_OR_RETURN(const bool joins_anew, PrepareReplacement());
   RETURN_IF_ERROR(replace::CheckMayFound(*p.member_options));
   auto checks = CorruptionCheckOptionsOf(config_, gates, has_log && !joins_anew);
   checks.exit = p.server_metrics->on_fatal;
   p.member_options->checks_db_at_start = checks.at_start;
   p.member_options->confirms_db_copies = HasCorruptionChecks(config_, gates);
+  p.member_options->reopens_on_disputed_db =
+      p.replacement != nullptr &&
+      CorruptionCheckOptionsOf(config_, gates, /*restarted=*/true).at_start;
   if (config_.autopilot) p.member_options->usage_meter = &p.usage_meter;
   RETURN_IF_ERROR(OpenMember());
   // It may lead from now on, but serves no client until it has been defragmented and checked.
   p.member->lessor().HoldAll();
-  ASSIGN_OR_RETURN(p.data_watch, WatchDataFiles(*p.member, p.metrics, fatal_));
+  const auto end_clients = [&p] {
+    const base::MutexLock lock(p.clients_mutex);
+    p.clients_ended = true;
+    if (p.client_server != nullptr) p.client_server->Shutdown({});
+  };
+  ASSIGN_OR_RETURN(p.data_watch, WatchDataFiles(*p.member, p.metrics, end_clients, fatal_));
   p.scrubber = std::make_unique<Scrubber>(*p.member, config_.scrub_interval, *damage_, p.metrics);
   api::ApiOptions api_options = ApiOptionsOf(config_, auth_options);
   if (config_.autopilot) {
@@ -387,8 +403,13 @@ absl::Status Server::Start() {
   if (p.pilot != nullptr)
     p.pilot_ticks = std::make_unique<Repeating>(p.pilot->Tick(), [&p] { return p.pilot->Tick(); });
   p.api->MarkStarted();
-  p.client_server = std::make_unique<net::Server>(*p.loops);
-  RETURN_IF_ERROR(ListenForClients(*p.client_server, config_, p.tls, quotas, *p.api));
+  {
+    const base::MutexLock lock(p.clients_mutex);
+    if (p.clients_ended)
+      return absl::FailedPreconditionError("the WAL was replaced during the start");
+    p.client_server = std::make_unique<net::Server>(*p.loops);
+    RETURN_IF_ERROR(ListenForClients(*p.client_server, config_, p.tls, quotas, *p.api));
+  }
   p.member->lessor().ReleaseAll(p.member_options->election_timeout());
   LOG_INFO("ready to serve client requests");
   NotifyReady();

@@ -219,13 +219,20 @@ StartDecision DecideAtStart(HashRound round, bool out_of_time) {
 
 StartDecision DecideUnderAutopilot(const HashRound& round, bool out_of_time) {
   const StartDecision decision = DecideAtStart(round, out_of_time);
+  // The source of a copy may know of an opponent that does not respond now.
+  const bool copies_disputed_db = std::ranges::any_of(round.peers, [&](const PeerHash& peer) {
+    return peer.id == round.local_copy_of && peer.standing.disputed;
+  });
+  if (decision == StartDecision::kServeUnverified && copies_disputed_db)
+    return StartDecision::kAskAgain;
   return decision != StartDecision::kServe && IsTie(round) ? StartDecision::kAskAgain : decision;
 }
 
 member::DbStanding ParsePeerStanding(std::string_view body) {
   const auto json = nlohmann::json::parse(body, nullptr, /*allow_exceptions=*/false);
   if (!json.is_object()) return {};
-  member::DbStanding standing{.unconfirmed = json.contains("engram_unconfirmed")};
+  member::DbStanding standing{.unconfirmed = json.contains("engram_unconfirmed"),
+                              .disputed = json.contains("engram_disputed")};
   const auto source = json.find("engram_copy_of");
   uint64_t id = 0;
   if (source != json.end() && source->is_string() &&

@@ -60,6 +60,16 @@ TEST(HashComparison, UnderAutopilotATieNeitherServesNorEnds) {
             StartDecision::kServe);
 }
 
+TEST(HashComparison, ACopyOfADisputedDbWaitsForTheAbsentOpponent) {
+  HashRound round = RoundWith({kLocalHash, PeerDown()});
+  round.local_copy_of = 2;
+  EXPECT_EQ(DecideUnderAutopilot(round, true), StartDecision::kServeUnverified);
+  round.peers[0].standing = ParsePeerStanding(R"({"engram_unconfirmed":1,"engram_disputed":1})");
+  EXPECT_EQ(DecideUnderAutopilot(round, true), StartDecision::kAskAgain);
+  round.peers.pop_back();  // it was removed
+  EXPECT_EQ(DecideUnderAutopilot(round, true), StartDecision::kServe);
+}
+
 TEST(HashComparison, NobodyIsNamedWithoutAMajority) {
   for (const HashRound& round : {RoundWith({OtherHash(2)}), RoundWith({OtherHash(2), PeerDown()}),
                                  RoundWith({OtherHash(2), OtherHash(3)})})

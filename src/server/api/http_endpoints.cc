@@ -343,7 +343,8 @@ void PeerHashKv(const Context& context, const std::shared_ptr<net::HttpExchange>
         context.peer_helpers.Post([&context, &loop, exchange = exchange, revision]() mutable {
           auto hash = context.member.store().HashByRevision(revision);
           member::DbStanding standing = context.member.trust().standing();
-          standing.unconfirmed |= context.member.trust().disputed();
+          standing.disputed = context.member.trust().disputed();
+          standing.unconfirmed |= standing.disputed;
           loop.Post([exchange = std::move(exchange), hash = std::move(hash), standing] {
             if (!hash.ok()) {
               std::string_view text = base::Message(hash.status());
@@ -356,6 +357,7 @@ void PeerHashKv(const Context& context, const std::shared_ptr<net::HttpExchange>
             json["compact_revision"] = hash->compact_revision;
             json["hash_revision"] = hash->hash_revision;
             if (standing.unconfirmed) json["engram_unconfirmed"] = 1;
+            if (standing.disputed) json["engram_disputed"] = 1;
             if (standing.copy_of != 0) json["engram_copy_of"] = base::IdToHex(standing.copy_of);
             exchange->Respond(200, "application/json", json.dump());
           });

@@ -21,6 +21,7 @@ struct DbStanding {
   bool unconfirmed = false;  // it checks at start, and no majority has had its data since
   // It has its db from this member, and no majority of independent dbs has agreed since.
   raft::NodeId copy_of = raft::kNoNode;
+  bool disputed = false;  // see DbTrust::disputed; only in the response of a peer
 
   bool settled() const { return !unconfirmed && copy_of == raft::kNoNode; }
 };

@@ -12,7 +12,8 @@ namespace {
 
 base::StatusMark MarkOf(Fault fault) {
   constexpr std::array kNames = {"engram/damaged-db",  "engram/unusable-db", "engram/wrong-db",
-                                 "engram/damaged-log", "engram/lost-log",    "engram/removed"};
+                                 "engram/damaged-log", "engram/lost-log",    "engram/removed",
+                                 "engram/disputed-db"};
   return {kNames.at(static_cast<size_t>(fault))};
 }
 

@@ -16,9 +16,11 @@ enum class Fault : uint8_t {
   kDamagedLog,  // or it ends before the db
   kLostLog,     // the cluster knows more of the log than the member
   kRemoved,     // the files are those of an id that was removed
+  kDisputedDb,  // it has received the db of a member that is disputed, and has not installed it
 };
 inline constexpr Fault kFaults[] = {Fault::kDamagedDb,  Fault::kUnusableDb, Fault::kWrongDb,
-                                    Fault::kDamagedLog, Fault::kLostLog,    Fault::kRemoved};
+                                    Fault::kDamagedLog, Fault::kLostLog,    Fault::kRemoved,
+                                    Fault::kDisputedDb};
 
 // OK stays OK.
 absl::Status WithFault(Fault fault, absl::Status error);

@@ -58,6 +58,8 @@ struct MemberOptions {
   // The owner runs corruption checks, and tells Member::trust() their results.
   bool checks_db_at_start = false;
   bool confirms_db_copies = false;
+  // The owner responds to Fault::kDisputedDb with a new start, which checks the db.
+  bool reopens_on_disputed_db = false;
 
   bool strict_reconfig_check = true;  // refuse membership changes that endanger the quorum
   size_t max_learners = 1;

@@ -154,6 +154,7 @@ void RaftLoop::StepNode(raft::Message message) {
     return;
   }
   const bool is_snapshot = message.type == raft::MessageType::kSnap;
+  if (is_snapshot) snapshot_is_disputed_ = message.reject_hint != 0;
   const absl::Status status = node_->Step(std::move(message));
   if (absl::IsDataLoss(status)) return parts_.on_fatal(WithFault(Fault::kLostLog, status));
   // Raft has the snapshot's configuration already; an older change must not get in between.
@@ -327,9 +328,17 @@ void RaftLoop::SaveSnapshot(const raft::SnapshotPtr& snapshot, const raft::HardS
   parts_.writer.Run([&trust = parts_.trust, from = node_->lead(),
                      index](wal::Log&) { return trust.OnCopyReceived(from, index); },
                     nullptr);
-  parts_.snapshotter.SaveReceived(snapshot, state, [this, index, term = snapshot->metadata.term] {
-    parts_.apply.PushSnapshot(index, term, parts_.snapshotter.ReceivedDbPath(index));
-  });
+  parts_.snapshotter.SaveReceived(
+      snapshot, state,
+      [this, index, term = snapshot->metadata.term, disputed = snapshot_is_disputed_] {
+        // Once the db is installed, watchers and reads would see it.
+        if (disputed && parts_.options.reopens_on_disputed_db && parts_.trust.verified()) {
+          return parts_.on_fatal(WithFault(
+              Fault::kDisputedDb,
+              absl::FailedPreconditionError("the leader has sent its db, which a peer disputes")));
+        }
+        parts_.apply.PushSnapshot(index, term, parts_.snapshotter.ReceivedDbPath(index));
+      });
 }
 
 void RaftLoop::OnWritten(LogAppend append, std::optional<base::Duration> sync_took) {
@@ -360,6 +369,8 @@ void RaftLoop::Send(std::vector<raft::Message> messages) {
   for (auto it = messages.begin(); it != messages.end();) {
     if (it->type == raft::MessageType::kHeartbeatResp)
       it->reject_hint = static_cast<uint64_t>(fitness);
+    // etcd neither sets nor reads the field here either.
+    if (it->type == raft::MessageType::kSnap) it->reject_hint = parts_.trust.disputed() ? 1 : 0;
     if (it->type != raft::MessageType::kSnap || MaySendDb(fitness)) {
       ++it;
       continue;

@@ -133,6 +133,7 @@ class RaftLoop {
   raft::Term last_led_term_ = node_->term();  // the last one with a known leader, or the start's
   // Raft's configuration was last set by a snapshot at this index, which covers earlier changes.
   raft::Index restored_index_ = 0;
+  bool snapshot_is_disputed_ = false;  // as the last MsgSnap said
   size_t unapplied_conf_changes_ = 0;
   // The leader's request to take over, while raft may not campaign because of those changes.
   std::optional<raft::Message> deferred_take_over_;

@@ -1,4 +1,6 @@
 """Autopilot's hash checks stop only a member that a majority contradicts, and raise no alarm."""
+import contextlib
+import http.client
 import os
 import subprocess
 from collections.abc import Callable
@@ -155,6 +157,32 @@ def test_a_copy_of_a_disputed_db_gets_no_vote_by_a_restart(cluster: Cluster) -> 
         assert b"precious-X" in third.db.read_bytes() and not third.try_status()
         third.stop()
     assert right.get("k3")["kvs"][0]["value"] == b64("precious-3") and not right.says("closing etcd server")
+
+
+@pytest.mark.parametrize("who", ["lagging", pytest.param("added", marks=pytest.mark.slow)])
+def test_a_member_that_gets_a_disputed_db_serves_none_of_it(cluster: Cluster, who: str) -> None:
+    args = [*CHECKS, "--snapshot-count=20", "--snapshot-catchup-entries=5", "--election-timeout=3000"]
+    fill(cluster.start_new(3 if who == "lagging" else 2, args=args))
+    wrong, (right, *others) = cluster.leader(), cluster.followers()
+    for node in others:
+        node.pause()
+    change_while_it_runs(wrong)
+    for _ in range(150):
+        wrong.put("other", "v" * 100_000 if others else "v")  # more than its socket holds
+    put_and_compact(wrong, "other")
+    wait_for("the dispute", lambda: wrong.status().get("errors") == ["engram: disputed"])
+    for node in others:
+        node.resume()
+    third = others[0] if others else cluster.join("m3", args=args)
+
+    def has_withdrawn() -> bool:
+        with contextlib.suppress(OSError, http.client.HTTPException):
+            assert b64("precious-X") not in str(third.call("/v3/kv/range", {"key": b64("k3"), "serializable": True}))
+        return third.says("not serving clients: a peer has other data")
+    wait_for("its verdict", has_withdrawn)
+    assert b"precious-X" in third.db.read_bytes() and not third.try_status()
+    right.stop()
+    wait_for("a write, which needs its vote", lambda: wrong.try_put("goes", "on"))
 
 
 @pytest.mark.slow

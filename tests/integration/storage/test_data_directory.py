@@ -1,12 +1,13 @@
 """What operators do to a data directory: delete or replace it while the member runs, fill its disk, and use tools as root."""
 import contextlib
+import http.client
 import os
 import shutil
 import subprocess
 from pathlib import Path
 
 import pytest
-from engram_testing import BIN, wait_for
+from engram_testing import BIN, b64, wait_for
 from harness.db_file import flip
 
 
@@ -78,6 +79,32 @@ def test_a_member_ends_rather_than_write_into_a_restored_directory(member, tmp_p
 
     wait_for("the member to end", member.died)
     assert member.says("was replaced while this member was running")
+    assert member.start().everything()["count"] == "1"
+
+
+def test_a_lone_member_saves_its_writes_from_an_older_copy_of_its_files(member, tmp_path):
+    member.put("first", "v")
+    folder = Path(member.data_dir, "member")
+    member.pause()
+    shutil.copytree(folder, tmp_path / "older", ignore=shutil.ignore_patterns("*.tmp"))
+    member.resume()
+    member.put("later", "v")
+    shutil.rmtree(folder)  # as kubeadm does when an upgrade fails
+    (tmp_path / "older").rename(folder)
+    acknowledged = {"first", "later"}
+    with contextlib.suppress(OSError, http.client.HTTPException):
+        while member.call("/v3/kv/put", {"key": b64(key := f"k{len(acknowledged)}")})[0] == 200:
+            acknowledged.add(key)
+
+    wait_for("the member to end", member.died)
+    assert member.start(wait=False).process.wait(60) == 1 and member.says("replaced/rescued.db has all acknowledged writes")
+    aside = Path(member.data_dir).rename(tmp_path / "aside")
+    restore(member, aside / "replaced/rescued.db")
+    assert {kv["key"] for kv in member.start().everything()["kvs"]} >= set(map(b64, acknowledged))
+
+    member.stop()
+    (aside / "replaced/rescued.db").unlink()
+    member.data_dir = str(aside)
     assert member.start().everything()["count"] == "1"
 
 

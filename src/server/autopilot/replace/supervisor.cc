@@ -23,6 +23,8 @@ Action Next(const Ending& ending, const Policy& policy, const Attempts& attempts
       return last_resort;
     case Fault::kRemoved:  // one that is removed while it serves has lost nothing
       return ending.served ? Action::kRefuse : last_resort;
+    case Fault::kDisputedDb:  // the check at the next start keeps its clients away
+      return policy.autopilot ? Action::kReopen : Action::kRefuse;
   }
   return Action::kRefuse;
 }

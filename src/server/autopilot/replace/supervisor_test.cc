@@ -48,14 +48,14 @@ TEST(Supervisor, DecidesAsTheManualSays) {
     return letters;
   };
   const Policy both{.repairs = true, .autopilot = true};
-  EXPECT_EQ(column(true, both, false), "OOOIIX");
-  EXPECT_EQ(column(false, both, false), "DDDIII");
-  EXPECT_EQ(column(false, both, true), "IIXIII");
-  EXPECT_EQ(column(false, {.repairs = true}, false), "DDDDXX");
-  EXPECT_EQ(column(false, {.repairs = true}, true), "XXXXXX");
-  EXPECT_EQ(column(true, {.repairs = true}, false), "XXXXXX");
-  EXPECT_EQ(column(false, {.autopilot = true}, false), "IIXIII");
-  EXPECT_EQ(column(true, {.autopilot = true}, false), "OOXIIX");
+  EXPECT_EQ(column(true, both, false), "OOOIIXO");
+  EXPECT_EQ(column(false, both, false), "DDDIIIO");
+  EXPECT_EQ(column(false, both, true), "IIXIIIO");
+  EXPECT_EQ(column(false, {.repairs = true}, false), "DDDDXXX");
+  EXPECT_EQ(column(false, {.repairs = true}, true), "XXXXXXX");
+  EXPECT_EQ(column(true, {.repairs = true}, false), "XXXXXXX");
+  EXPECT_EQ(column(false, {.autopilot = true}, false), "IIXIIIO");
+  EXPECT_EQ(column(true, {.autopilot = true}, false), "OOXIIXO");
   EXPECT_EQ(Next({static_cast<Fault>(99)}, both, {}), Action::kRefuse);
 }
 
