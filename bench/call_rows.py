@@ -3,7 +3,7 @@ import contextlib
 import http.client
 import itertools
 import json
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Sequence
 from pathlib import Path
 
 from call_client import Connection
@@ -21,15 +21,19 @@ def message(**numbered: bytes | int) -> bytes:
     return b"".join(field(int(name[1:]), value) for name, value in numbered.items())
 
 
-def value_of(response: bytes, number: int) -> bytes | int:
-    return dict(fields(response)).get(number, 0)
+def value_of(response: bytes, number: int) -> bytes:
+    return bytes(dict(fields(response))[number])
+
+
+def header_number(response: bytes, number: int) -> int:
+    return int(dict(fields(value_of(response, 1)))[number])
 
 
 def key(number: int) -> bytes:
     return b"/data/%08d" % number
 
 
-class Subject(contextlib.AbstractContextManager):
+class Subject(contextlib.AbstractContextManager["Subject"]):
     """A server with its data."""
 
     def __init__(self, program: str, folder: Path, keys: int) -> None:
@@ -55,11 +59,11 @@ class Subject(contextlib.AbstractContextManager):
 
     def is_up(self) -> bool:
         with contextlib.suppress(OSError):
-            return self.server.http("GET", "/health")[0] == 200
+            return bool(self.server.http("GET", "/health")[0] == 200)
         return False
 
     def revision(self) -> int:
-        return value_of(value_of(self.grpc.call("KV/Range", field(1, b"-")), 1), 3)
+        return header_number(self.grpc.call("KV/Range", field(1, b"-")), 3)
 
     def write(self, puts: list[bytes]) -> None:
         self.grpc.calls("KV/Txn", [b"".join(field(2, field(2, put)) for put in puts[n:n + BATCH]) for n in range(0, len(puts), BATCH)], at_once=4)
@@ -92,8 +96,12 @@ def row(name: str) -> Callable[[Row], Row]:
 
 # --- reads. Rows that need the history come before those that compact it. ---
 
+def get_row(option: str, extra: bytes) -> None:
+    per_key(f"get{option}", "KV/Range", lambda s, k: field(1, k) + extra)
+
+
 for option, extra in {"": b"", "/serializable": field(7, 1), "/keys_only": field(8, 1), "/count_only": field(9, 1)}.items():
-    per_key(f"get{option}", "KV/Range", lambda s, k, extra=extra: field(1, k) + extra)
+    get_row(option, extra)
 per_key("get/revision", "KV/Range", lambda s, k: message(f1=k, f4=s.old_revision))
 per_key("get/missing", "KV/Range", lambda s, k: field(1, k + b"x"))
 for option, extra in {"all": b"", "all/keys_only": field(8, 1), "min_mod": message(f3=10, f10=5), "max_mod": message(f3=10, f11=1 << 40),
@@ -113,7 +121,7 @@ repeated("txn/compare_range", "KV/Txn", field(1, message(f1=1, f2=2, f3=b"/data/
 repeated("txn/read_all", "KV/Txn", field(2, field(1, ALL)), 1)
 
 
-def watch(s: Subject, creations: list[bytes], events: int, writes: list[bytes] = ()) -> int:
+def watch(s: Subject, creations: list[bytes], events: int, writes: Sequence[bytes] = ()) -> int:
     """Starts the watchers on one stream, and waits for that many events in all."""
     stream = s.grpc.open("Watch/Watch")
     for creation in creations:
@@ -131,10 +139,14 @@ def watch(s: Subject, creations: list[bytes], events: int, writes: list[bytes] =
     return len(creations)
 
 
-for option, extra in {"": b"", "/prev_kv": field(6, 1), "/filter": field(5, 1), "/fragment": field(8, 1)}.items():
-    ROWS[f"watch/old/keys{option}"] = lambda s, extra=extra: lambda: sum(
+def old_watch_rows(option: str, extra: bytes) -> None:
+    ROWS[f"watch/old/keys{option}"] = lambda s: lambda: sum(
         watch(s, [message(f1=k, f3=s.old_revision + 1) + extra for k in s.spread()[n::4]], 50) for n in range(4))
-    ROWS[f"watch/old/all{option}"] = lambda s, extra=extra: lambda: watch(s, [ALL + field(3, s.old_revision + 1) + extra], s.keys)
+    ROWS[f"watch/old/all{option}"] = lambda s: lambda: watch(s, [ALL + field(3, s.old_revision + 1) + extra], s.keys)
+
+
+for option, extra in {"": b"", "/prev_kv": field(6, 1), "/filter": field(5, 1), "/fragment": field(8, 1)}.items():
+    old_watch_rows(option, extra)
 ROWS["watch/old/prefixes"] = lambda s: lambda: sum(
     watch(s, [message(f1=k, f2=k + b"x", f3=s.old_revision + 1) for k in s.spread()[n::4]], 50) for n in range(4))
 ROWS["watch/create"] = lambda s: lambda: watch(s, [field(1, k) for k in s.spread()], 0)
@@ -191,7 +203,13 @@ over_http("json/page", "/v3/kv/range", {**JSON_ALL, "limit": 500}, 5)
 over_http("json/all", "/v3/kv/range", JSON_ALL, 1)
 over_http("json/all/keys_only", "/v3/kv/range", {**JSON_ALL, "keys_only": True}, 1)
 
+
 # --- writes, outside /data/ ---
+
+def guarded_put_row(target: str, compared: bytes) -> None:
+    per_key(f"txn/if_{target}", "KV/Txn", lambda s, k:
+            field(1, message(f1=3, f3=k) + compared) + field(2, field(2, message(f1=b"/put", f2=VALUE))) + field(3, field(1, field(1, k))))
+
 
 over_http("json/put", "/v3/kv/put", {"key": b64("/put"), "value": b64(VALUE)})
 over_http("json/txn", "/v3/kv/txn", {"success": [{"request_put": {"key": b64(f"/put/{n}"), "value": b64(VALUE)}} for n in range(BATCH)]}, 5)
@@ -201,8 +219,7 @@ for option, extra in {"": field(2, VALUE), "/lease": message(f2=VALUE, f3=SMALL_
 repeated("put/large", "KV/Put", message(f1=b"/put", f2=VALUE * 2000), 2)
 for target, compared in {"version": message(f2=0, f4=0), "create": message(f2=1, f5=0), "mod": message(f2=2, f6=0), "value": message(f2=3, f7=b""),
                          "lease": message(f2=4, f8=-1)}.items():
-    per_key(f"txn/if_{target}", "KV/Txn", lambda s, k, compared=compared:
-            field(1, message(f1=3, f3=k) + compared) + field(2, field(2, message(f1=b"/put", f2=VALUE))) + field(3, field(1, field(1, k))))
+    guarded_put_row(target, compared)
 repeated("txn/nested", "KV/Txn", field(2, field(4, field(2, field(2, message(f1=b"/put", f2=VALUE))))))
 repeated("txn/100_puts", "KV/Txn", b"".join(field(2, field(2, message(f1=b"/put/%d" % n, f2=VALUE))) for n in range(BATCH)), 5)
 ROWS["watch/live"] = lambda s: lambda: watch(s, [field(1, b"/put")] * 50, 50 * 50, [message(f1=b"/put", f2=VALUE)] * 50)
@@ -221,9 +238,13 @@ def leases(s: Subject, count: int = 50) -> list[int]:
     return numbers
 
 
-for option, extra in {"": b"", "/prev_kv": field(3, 1)}.items():
-    ROWS[f"delete{option}"] = lambda s, extra=extra: s.work("KV/DeleteRange", [field(1, k) + extra for k in doomed(s, 200)])
-    ROWS[f"delete/range{option}"] = lambda s, extra=extra: s.work("KV/DeleteRange", [message(f1=doomed(s, s.keys // 10)[0], f2=b"/doomed0") + extra])
+def delete_rows(option: str, extra: bytes) -> None:
+    ROWS[f"delete{option}"] = lambda s: s.work("KV/DeleteRange", [field(1, k) + extra for k in doomed(s, 200)])
+    ROWS[f"delete/range{option}"] = lambda s: s.work("KV/DeleteRange", [message(f1=doomed(s, s.keys // 10)[0], f2=b"/doomed0") + extra])
+
+
+delete_rows("", b"")
+delete_rows("/prev_kv", field(3, 1))
 ROWS["lease/revoke"] = lambda s: s.work("Lease/LeaseRevoke", [field(1, n) for n in leases(s)])
 
 
@@ -277,7 +298,7 @@ def observe(s: Subject) -> Work:
 
 
 def own_id(s: Subject) -> int:
-    return value_of(value_of(s.grpc.call("Maintenance/Status"), 1), 2)
+    return header_number(s.grpc.call("Maintenance/Status"), 2)
 
 
 ROWS["member/update"] = lambda s: s.work("Cluster/MemberUpdate", [message(f1=own_id(s), f2=b"http://127.0.0.1:%d" % s.server.peer_port)] * 10, at_once=1)

@@ -59,6 +59,7 @@ def main() -> int:
 
     programs = {"peer": options.etcd or str(fetched("etcd") / "etcd"), "engram": options.engram}
     results = []
+    worst = dict.fromkeys(rows, 0.0)  # ratios
     print(f"{'row':34} {'keys':>7} {'peer, µs':>11} {'Engram, µs':>11} {'ratio':>6}")
     for keys in map(int, options.keys.split(",")):
         with (tempfile.TemporaryDirectory(dir=options.dir) as folder, Subject(programs["peer"], Path(folder, "peer"), keys) as peer,
@@ -70,10 +71,11 @@ def main() -> int:
                         rounds[subject].append(measure(subject, prepare, options.seconds))
                 theirs, ours = statistics.median(rounds[peer]), statistics.median(rounds[engram])
                 print(f"{name:34} {keys:7} {theirs * 1e6:11.1f} {ours * 1e6:11.1f} {ours / theirs:6.2f}", flush=True)
+                worst[name] = max(worst[name], ours / theirs)
                 results.append({"row": name, "keys": keys, "peer": rounds[peer], "engram": rounds[engram]})
     for bound in (1, 0.5):
-        above = {row["row"] for row in results if statistics.median(row["engram"]) > bound * statistics.median(row["peer"])}
-        print(f"above {bound} of the peer's CPU: {', '.join(sorted(above)) or 'none'}")
+        above = [name for name, ratio in worst.items() if ratio > bound]
+        print(f"above {bound} of the peer's CPU: {', '.join(above) or 'none'}")
     if options.json:
         options.json.write_text(json.dumps(results))
     return 0
