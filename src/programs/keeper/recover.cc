@@ -6,6 +6,7 @@
 #include "base/status.h"
 #include "base/time_text.h"
 #include "commands.h"
+#include "data_judge.h"
 #include "host_job.h"
 #include "ops/command_target.h"
 #include "ops/kit.h"
@@ -52,9 +53,12 @@ int PrintHistory(const Session& session) {
         return SpanText(std::chrono::duration_cast<base::Duration>(
             std::chrono::duration<double>(report[name].get<double>())));
       };
+      // Its bound would mostly be the outage.
+      const bool none_known = words("action") == "restore" && report["revisions_lost"] == 0 &&
+                              report["loss_exact"] == false;
       rows.push_back({TimeText(base::ParseRfc3339(words("began")).value_or(base::Duration(0))),
                       words("action"), report["passed"] == true ? "passed" : "FAILED",
-                      span("rto_seconds"), span("rpo_seconds"), words("by")});
+                      span("rto_seconds"), none_known ? "-" : span("rpo_seconds"), words("by")});
     }
     return Table(rows);
   });
@@ -121,6 +125,7 @@ int RunRecover(const Invocation& invocation) {
   const auto result =
       ops::Recover(session.context(), {.point = has_point ? std::optional(point) : std::nullopt,
                                        .hosts = *hosts,
+                                       .judge = ServersJudge(session.env.files, session.env.clock),
                                        .check_only = flags.Bool("check"),
                                        .rehearsal = flags.Bool("rehearsal")});
   if (absl::IsUnimplemented(result.status()) && !flags.Bool("rehearsal"))
@@ -143,7 +148,8 @@ int PrintRecoverPlan(const Session& session) {
   const engramctl::FlagSet& flags = session.flags();
   const auto hosts = HostsOfFlags(session);
   if (!hosts.ok()) return Fail(hosts.status());
-  ops::RecoverRequest request{.hosts = *hosts};
+  ops::RecoverRequest request{.hosts = *hosts,
+                              .judge = ServersJudge(session.env.files, session.env.clock)};
   request.hosts.person.print_only = true;
   if (Given(flags, "to") || Given(flags, "timeline")) request.point = PointOfFlags(flags, "to");
   const auto result = ops::Recover(session.context(), request);

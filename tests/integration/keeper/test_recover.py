@@ -122,6 +122,7 @@ def test_one_wiped_member_is_replaced_while_the_others_run_and_then_two_are_rest
     report = plane.recover()
     assert datetime.fromisoformat(report["began"]).timestamp() - report["rpo_seconds"] <= lost_at
     assert (report["action"], report["revision"], report["source"]) == ("restore", newest, "member m3")
+    assert (report["revisions_lost"], report["loss_exact"]) == (0, False), "the two others may have had more"
     assert check_whole(plane.members, ["/backed-up", "/later"]) != cluster and third.old_data()
     assert first.path(f"{KEEPER}/signing.key").read_bytes() == third.path(f"{KEEPER}/signing.key").read_bytes() and not report["new_signers"]
     assert first.ctl("get", "/", f"--rev={newest}") is None, "clients must list again"

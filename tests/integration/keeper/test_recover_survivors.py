@@ -60,6 +60,36 @@ def test_at_equal_revisions_the_later_raft_index_wins(plane: Plane, newer: str) 
     assert host.ctl("role", "list")["roles"] == ["later"]
 
 
+def test_a_loss_is_reported_only_as_far_as_it_is_known(plane: Plane) -> None:
+    (host,) = plane.create(names=("m1",)).members
+    plane.put("/backed-up")
+    plane.back_up()
+    plane.put("/only-in-its-log")
+    hold(host)
+    whole = plane.run("--yes", "--to", "latest").stdout
+    assert "of member m1. Nothing was lost." in whole and "RPO" not in whole
+
+    plane.put("/second")
+    plane.back_up()
+    hold(host)
+    host.sh(f"rm -r {host.data_dir}/member")
+    unknown = plane.run("--yes").stdout
+    assert "of the backups. No write is known to be lost" in unknown and "RPO" not in unknown
+
+    plane.back_up()
+    before = plane.put("/third")
+    plane.back_up()
+    plane.put("/fourth"), plane.put("/fifth")
+    assert "RPO at most" in plane.run("--yes", "--to", before).stdout
+
+    host.sh("systemctl start engram-keeper")  # which brings the reports to the store
+    wait_for("the reports", lambda: len(list(plane.folder.glob("store/prod=recoveries/*"))) == 3)
+    reports = json.loads(plane.run("--history", "-o", "json").stdout)
+    assert [(report["revisions_lost"], report["loss_exact"]) for report in reports] == [(2, False), (0, False), (0, True)]
+    assert reports[1]["rpo_seconds"] > 0 and reports[2]["rpo_seconds"] == 0 and "lost" not in reports[2]
+    assert [" - " in line for line in plane.run("--history").stdout.splitlines()[1:]] == [False, True, False]
+
+
 def test_an_unreadable_survivor_names_the_way_out(plane: Plane) -> None:
     (host,) = backed_up(plane.create(names=("m1",))).members
     hold(host)

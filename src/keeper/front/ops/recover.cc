@@ -119,7 +119,8 @@ class RecoveryRun {
                            !plan->resumed && request.to.empty() &&
                            2 * with_data > std::ssize(plan->journal.member_ids);
     if (!avoidable && !absl::IsAlreadyExists(plan.status())) return plan;
-    for (const absl::Status& inspected : recover::InspectLogs(fleet_, placement_, &seen_))
+    for (const absl::Status& inspected :
+         recover::InspectLogs(fleet_, request_.judge, placement_, &seen_))
       context_.messages.Warn(std::string(base::Message(inspected)));
     return recover::Decide(seen_, request);
   }
@@ -226,6 +227,20 @@ class RecoveryRun {
     }
   }
 
+  recover::StoreReader CountingReader(RecoveryPoint& point) const {
+    recover::StoreReader reader = point.Reader();
+    reader.reload = [this, reload = reader.reload]() -> absl::StatusOr<recover::StoredPoint> {
+      ASSIGN_OR_RETURN(recover::StoredPoint stored, reload());
+      catalog::RestorePoint restored;
+      restored.timeline =
+          catalog::Timeline::Parse(result_.plan.journal.timeline).value_or(stored.replaces);
+      restored.revision = stored.revision;
+      stored.revisions_after = restore::CountLoss(backups_->inventory(), restored, {}).revisions;
+      return stored;
+    };
+    return reader;
+  }
+
   absl::Status Recover(catalog::Time began) {
     // A mistyped time costs no login.
     if (request_.point) RETURN_IF_ERROR(ParseTarget(context_, *request_.point).status());
@@ -279,7 +294,8 @@ class RecoveryRun {
       if (member.unproven) started_.insert(member.destination);
     }
     const auto executed = recover::Execute(
-        fleet_, seen_, point ? point->Reader() : recover::StoreReader(), person_.progress,
+        fleet_, seen_, point ? CountingReader(*point) : recover::StoreReader(), request_.judge,
+        person_.progress,
         [this, began] {
           RETURN_IF_ERROR(CheckOldClusterIsSilent(began));
           EndTimelines();

@@ -19,6 +19,7 @@ namespace ops {
 struct RecoverRequest {
   std::optional<PointRequest> point;  // not set: the newest data, if any has to be restored
   HostsRequest hosts;                 // only members are named
+  recover::Judge judge;
   bool check_only = false;
   bool rehearsal = false;  // on spare hosts, without keepers; nothing is written to the stores
 };

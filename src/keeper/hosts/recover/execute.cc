@@ -90,10 +90,11 @@ absl::Status CheckScratchRoom(const Fleet& fleet, const Plan& plan, uint64_t db_
 class Executor {
  public:
   Executor(const Fleet& fleet, const Observations& seen, const StoreReader& stores,
-           const Progress& progress, Plan* plan)
+           const Judge& judge, const Progress& progress, Plan* plan)
       : fleet_(fleet),
         seen_(seen),
         stores_(stores),
+        judge_(judge),
         plan_(*plan),
         stepper_(fleet, progress, plan->journal.token) {}
 
@@ -221,7 +222,7 @@ class Executor {
   }
 
   absl::Status Restore(const Progress& say) {
-    ASSIGN_OR_RETURN(staged_, Stage(fleet_, seen_, stores_, plan_, say));
+    ASSIGN_OR_RETURN(staged_, Stage(fleet_, seen_, stores_, judge_, plan_, say));
     return absl::OkStatus();
   }
 
@@ -238,7 +239,10 @@ class Executor {
     journal.revision = staged_->revision;
     journal.seen = staged_->seen;
     journal.source = staged_->source;
-    journal.lost = staged_->lost;
+    journal.revisions_lost = staged_->revisions_lost;
+    journal.loss_exact = staged_->has_every_write && journal.set_aside.empty();
+    journal.data_unused = staged_->data_unused;
+    journal.lost = journal.loss_exact && journal.revisions_lost == 0 ? "" : staged_->lost;
     return RecordJournal(fleet_, plan_);
   }
 
@@ -435,6 +439,7 @@ class Executor {
   const Fleet& fleet_;
   const Observations& seen_;
   const StoreReader& stores_;
+  const Judge& judge_;
   Plan& plan_;
   engine::Stepper stepper_;
   std::optional<Staged> staged_;
@@ -489,9 +494,10 @@ absl::Status Preflight(const Fleet& fleet, const Plan& plan, uint64_t db_bytes) 
 }
 
 absl::StatusOr<Executed> Execute(const Fleet& fleet, const Observations& seen,
-                                 const StoreReader& stores, const Progress& progress,
+                                 const StoreReader& stores, const Judge& judge,
+                                 const Progress& progress,
                                  absl::FunctionRef<absl::Status()> before_keepers, Plan* plan) {
-  return Executor(fleet, seen, stores, progress, plan).Run(before_keepers);
+  return Executor(fleet, seen, stores, judge, progress, plan).Run(before_keepers);
 }
 
 absl::Status Finish(const Fleet& fleet, Plan* plan) {

@@ -9,6 +9,7 @@
 #include "drill/report.h"
 #include "engine/steps.h"
 #include "recover/fleet.h"
+#include "recover/judge.h"
 #include "recover/plan.h"
 
 namespace recover {
@@ -21,6 +22,7 @@ struct StoredPoint {
   int64_t safe_revision = 0;    // that no client has seen
   int64_t newest_revision = 0;  // of the old cluster, restorable or not
   catalog::Timeline replaces;
+  int64_t revisions_after = 0;  // that the backups have, on any timeline
 };
 
 struct StoreReader {
@@ -50,7 +52,8 @@ struct Executed {
 // Calls `before_keepers` once the cluster serves, before any keeper is started; its error ends the
 // run.
 absl::StatusOr<Executed> Execute(const Fleet& fleet, const Observations& seen,
-                                 const StoreReader& stores, const Progress& progress,
+                                 const StoreReader& stores, const Judge& judge,
+                                 const Progress& progress,
                                  absl::FunctionRef<absl::Status()> before_keepers, Plan* plan);
 
 // Tells the hosts that nothing is left to finish.

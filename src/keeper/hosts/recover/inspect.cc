@@ -4,8 +4,6 @@
 #include <string>
 
 #include "base/status.h"
-#include "member/fault.h"
-#include "member/stored_log.h"
 #include "recover/equip.h"
 #include "recover/scripts.h"
 
@@ -26,37 +24,41 @@ absl::Status CopyDataFolder(const Remote& remote, base::Files& files, const std:
   return absl::OkStatus();
 }
 
-member::DataPaths DataPathsOf(const Setup& setup) {
-  return member::PathsOf({.data_dir = setup.member.data_dir, .wal_dir = setup.member.wal_dir});
+struct DataFolders {
+  std::string member, snap, wal;
+};
+DataFolders FoldersOfData(const std::string& data_dir, const std::string& wal_dir = "") {
+  return {.member = base::JoinPath(data_dir, "member"),
+          .snap = base::JoinPath(data_dir, "member/snap"),
+          .wal = wal_dir.empty() ? base::JoinPath(data_dir, "member/wal") : wal_dir};
 }
 
 // The db goes first, so that it is not ahead of the WAL.
-absl::Status CopyMemberFiles(const Remote& remote, const Setup& setup,
-                             const member::MemberOptions& to) {
-  const member::DataPaths own = DataPathsOf(setup), copy = member::PathsOf(to);
-  ASSIGN_OR_RETURN(const std::string before, remote.Run(ListDataScript(own.wal_dir)));
-  RETURN_IF_ERROR(CopyDataFolder(remote, *to.files, own.member_dir, copy.member_dir));
-  RETURN_IF_ERROR(CopyDataFolder(remote, *to.files, own.snap_dir, copy.snap_dir));
-  RETURN_IF_ERROR(CopyDataFolder(remote, *to.files, own.wal_dir, copy.wal_dir));
-  ASSIGN_OR_RETURN(const std::string after, remote.Run(ListDataScript(own.wal_dir)));
+absl::Status CopyMemberFiles(const Remote& remote, const Setup& setup, base::Files& files,
+                             const std::string& data_dir) {
+  const DataFolders own = FoldersOfData(setup.member.data_dir, setup.member.wal_dir);
+  const DataFolders copy = FoldersOfData(data_dir);
+  ASSIGN_OR_RETURN(const std::string before, remote.Run(ListDataScript(own.wal)));
+  RETURN_IF_ERROR(CopyDataFolder(remote, files, own.member, copy.member));
+  RETURN_IF_ERROR(CopyDataFolder(remote, files, own.snap, copy.snap));
+  RETURN_IF_ERROR(CopyDataFolder(remote, files, own.wal, copy.wal));
+  ASSIGN_OR_RETURN(const std::string after, remote.Run(ListDataScript(own.wal)));
   return before == after ? absl::OkStatus() : absl::AbortedError("its server is writing to them");
 }
 
 }  // namespace
 
-absl::Status CopyLog(const Remote& remote, const Setup& setup, const member::MemberOptions& to) {
-  const member::DataPaths own = DataPathsOf(setup), copy = member::PathsOf(to);
-  RETURN_IF_ERROR(
-      CopyDataFolder(remote, *to.files, own.snap_dir, copy.snap_dir, /*with_db=*/false));
-  return CopyDataFolder(remote, *to.files, own.wal_dir, copy.wal_dir);
+absl::Status CopyLog(const Remote& remote, const Setup& setup, base::Files& files,
+                     const std::string& data_dir) {
+  const DataFolders own = FoldersOfData(setup.member.data_dir, setup.member.wal_dir);
+  const DataFolders copy = FoldersOfData(data_dir);
+  RETURN_IF_ERROR(CopyDataFolder(remote, files, own.snap, copy.snap, /*with_db=*/false));
+  return CopyDataFolder(remote, files, own.wal, copy.wal);
 }
 
-std::vector<absl::Status> InspectLogs(const Fleet& fleet, const Placement& placement,
-                                      Observations* seen) {
-  const member::MemberOptions copy{
-      .data_dir = base::JoinPath(fleet.options().scratch_dir, "inspected"),
-      .files = &fleet.files(),
-      .clock = &fleet.clock()};
+std::vector<absl::Status> InspectLogs(const Fleet& fleet, const Judge& judge,
+                                      const Placement& placement, Observations* seen) {
+  const std::string copy = base::JoinPath(fleet.options().scratch_dir, "inspected");
   std::vector<absl::Status> failures;
   for (const Roster::Entry& entry : RosterOf(*seen, placement).entries) {
     Host& host = seen->hosts.at(entry.destination);
@@ -64,15 +66,13 @@ std::vector<absl::Status> InspectLogs(const Fleet& fleet, const Placement& place
     if (!host.has_data || host.response || host.wal_open || !host.mismatch.empty() ||
         setup.service == Service::kUnknown)
       continue;
-    absl::Status status = CopyMemberFiles(fleet.remote(entry.destination), setup, copy);
-    if (status.ok()) status = member::Inspect(copy);
-    if (status.ok() && !host.running) host.supervised = false;
-    // With an intact log, a member may yet repair its db and lose nothing.
-    if (const auto fault = member::FaultOf(status)) {
-      host.log_unusable = fault == member::Fault::kDamagedLog || fault == member::Fault::kLostLog;
-      status = absl::OkStatus();
-    }
-    status.Update(base::RemoveTree(fleet.files(), copy.data_dir));
+    absl::Status status =
+        CopyMemberFiles(fleet.remote(entry.destination), setup, fleet.files(), copy);
+    const absl::StatusOr<Verdict> verdict = status.ok() ? judge.inspect(copy) : status;
+    if (verdict.ok() && *verdict == Verdict::kIntact && !host.running) host.supervised = false;
+    if (verdict.ok()) host.log_unusable = *verdict == Verdict::kLogUnusable;
+    status = verdict.status();
+    status.Update(base::RemoveTree(fleet.files(), copy));
     if (!status.ok())
       failures.push_back(base::Annotate(status, entry.seat.name + ": its files are not checked"));
   }

@@ -1,4 +1,4 @@
-// Judges the files of members that do not respond as their own start would, by member::Inspect().
+// Judges the files of members that do not respond as their own start would.
 // That runs here on a copy: a host may have no engramutl, and its locks must stay free for a server
 // that is starting. Blocking; one thread.
 #pragma once
@@ -6,18 +6,19 @@
 #include <vector>
 
 #include "absl/status/status.h"
-#include "member/options.h"
 #include "recover/fleet.h"
+#include "recover/judge.h"
 
 namespace recover {
 
 // Sets Host::log_unusable. A member that is down on intact files counts as stopped from then on, so
 // that it is started. Returns why, for each member that could not be judged.
-std::vector<absl::Status> InspectLogs(const Fleet& fleet, const Placement& placement,
-                                      Observations* seen);
+std::vector<absl::Status> InspectLogs(const Fleet& fleet, const Judge& judge,
+                                      const Placement& placement, Observations* seen);
 
-// Copies a stopped member's WAL, and the snapshots that it has received, into `to`'s data
-// directory.
-absl::Status CopyLog(const Remote& remote, const Setup& setup, const member::MemberOptions& to);
+// Copies a stopped member's WAL, and the snapshots that it has received, into a data directory of
+// this machine.
+absl::Status CopyLog(const Remote& remote, const Setup& setup, base::Files& files,
+                     const std::string& data_dir);
 
 }  // namespace recover

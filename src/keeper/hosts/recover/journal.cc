@@ -52,6 +52,9 @@ void JournalFields(J& journal, Field field) {
   field("set_aside", journal.set_aside);
   field("nodes", journal.nodes);
   field("rehearsal", journal.rehearsal);
+  field("revisions_lost", journal.revisions_lost);
+  field("loss_exact", journal.loss_exact);
+  field("data_unused", journal.data_unused);
 }
 
 template <typename T>
@@ -129,7 +132,8 @@ absl::StatusOr<Journal> ParseJournal(std::string_view text) {
   JournalFields(journal, [&](const char* name, auto& value) {
     const std::string_view key = name;
     const bool optional = key == "closes" || key == "outvoted" || key == "vacant" ||
-                          key == "set_aside" || key == "nodes" || key == "rehearsal";
+                          key == "set_aside" || key == "nodes" || key == "rehearsal" ||
+                          key == "revisions_lost" || key == "loss_exact" || key == "data_unused";
     if (optional && !stored.contains(name)) return;
     if (fault.empty() && !(stored.contains(name) && Load(stored[name], &value))) fault = name;
   });

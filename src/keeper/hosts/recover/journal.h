@@ -69,7 +69,10 @@ struct Journal {
   std::string source;                  // for people: the stores, or a member
   std::string lost;                    // for people
   std::vector<std::string> set_aside;  // for people: writes of other clusters on the hosts
-  std::vector<std::string> nodes;      // of Kubernetes before a restore, until the checks begin
+  int64_t revisions_lost = 0;      // known to have come after the restored one, or to be set aside
+  bool loss_exact = false;         // no other write was acknowledged
+  bool data_unused = false;        // a member's db or WAL could not be used, and may have more
+  std::vector<std::string> nodes;  // of Kubernetes before a restore, until the checks begin
 };
 
 // All that the recovery discards; empty: nothing.

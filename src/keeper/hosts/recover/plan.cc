@@ -232,6 +232,9 @@ class Planner {
     if (state == State::kStranger && host.response->revision > 1) {
       set_aside_.insert(fmt::format("what {} wrote in another cluster{}", name,
                                     foreign ? "" : ", unless its data is restored"));
+      // The revision of a cluster that somebody has restored says nothing of its writes.
+      if (foreign && host.response->revision < seen_.known.revision)
+        revisions_set_aside_ = std::max(revisions_set_aside_, host.response->revision - 1);
     }
     if (state == State::kOutvoted)
       set_aside_.insert(fmt::format("what only the differing data of {} has", name));
@@ -511,6 +514,11 @@ class Planner {
     if (plan_.resumed)
       set_aside_.insert(unfinished_->set_aside.begin(), unfinished_->set_aside.end());
     journal.set_aside.assign(set_aside_.begin(), set_aside_.end());
+    if (plan_.resumed && unfinished_->phase == Journal::Phase::kBegun)
+      revisions_set_aside_ = std::max(revisions_set_aside_, unfinished_->revisions_lost);
+    journal.revisions_lost = std::max(journal.revisions_lost, revisions_set_aside_);
+    journal.loss_exact =
+        set_aside_.empty() && (journal.loss_exact || journal.action == Action::kRepair);
     journal.seats.clear();
     journal.joining.clear();
     bool any_change = roster_.left_open || !journal.retired.empty() || plan_.ends_others;
@@ -531,6 +539,7 @@ class Planner {
   const Journal* unfinished_ = nullptr;  // of an earlier run, if it still says what to do
   std::vector<State> states_;            // of plan_.members
   std::set<std::string> set_aside_;
+  int64_t revisions_set_aside_ = 0;
   Plan plan_;
 };
 

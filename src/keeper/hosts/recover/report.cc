@@ -32,6 +32,7 @@ bool Report::Passed() const { return std::ranges::all_of(checks, &drill::Phase::
 
 std::optional<base::Duration> Report::Rpo() const {
   if (journal.revision == 0) return std::nullopt;
+  if (journal.loss_exact && journal.revisions_lost == 0) return base::Duration(0);
   // A cluster that is rolled back takes writes until it is stopped.
   const catalog::Time until = journal.action == Action::kRollBack ? journal.written : journal.began;
   return std::max(base::Duration(0), until - journal.seen);
@@ -52,6 +53,8 @@ nlohmann::json ReportJson(const Report& report) {
       {"steps", PhasesJson(report.steps)},
       {"checks", PhasesJson(report.checks)}};
   if (!LossText(journal).empty()) out["lost"] = text::Escape(LossText(journal));
+  if (journal.action != Action::kNothing)
+    out.update({{"revisions_lost", journal.revisions_lost}, {"loss_exact", journal.loss_exact}});
   if (const auto rpo = report.Rpo()) {
     out.update({{"revision", journal.revision},
                 {"source", text::Escape(journal.source)},
@@ -81,7 +84,18 @@ std::string ReportText(const Report& report, const std::string& recover_command)
                          text::Escape(seat.name), text::Escape(recover_command));
     }
   }
-  if (const auto rpo = report.Rpo()) {
+  const auto rpo = report.Rpo();
+  if (rpo && journal.action == Action::kRestore && journal.revisions_lost == 0 &&
+      journal.set_aside.empty() && (journal.loss_exact || !journal.data_unused)) {
+    // The time since the last word of a keeper is mostly the outage, in which nothing was written.
+    out +=
+        fmt::format("Restored revision {} of {}. ", journal.revision, text::Escape(journal.source));
+    out += journal.loss_exact ? "Nothing was lost.\n"
+                              : fmt::format(
+                                    "No write is known to be lost: that is every revision that a "
+                                    "keeper saw, last at {}.\n",
+                                    text::TimeText(journal.seen));
+  } else if (rpo) {
     const bool dated_later = journal.seen > journal.written;
     out += fmt::format("Restored revision {} of {}. Lost: {}.\nRPO {}. ", journal.revision,
                        text::Escape(journal.source), text::Escape(LossText(journal)),

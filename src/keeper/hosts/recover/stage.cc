@@ -3,17 +3,16 @@
 #include <fmt/format.h>
 
 #include <algorithm>
+#include <set>
 #include <tuple>
 #include <vector>
 
 #include "base/sha256.h"
 #include "base/status.h"
-#include "member/stored_log.h"
 #include "recover/inspect.h"
 #include "recover/quota.h"
 #include "recover/rows.h"
 #include "recover/scripts.h"
-#include "recover/survivor_log.h"
 #include "restore/database.h"
 #include "snapshot/check.h"
 #include "snapshot/replay.h"
@@ -36,6 +35,8 @@ struct Survivor {
   DbPosition position;
   bool restored = false;      // it has none of the backed-up members' ids
   std::optional<LogEnd> log;  // not set: its WAL is not used
+  std::set<uint64_t> voters;  // as its db lists them
+  bool votes = false;
 };
 
 // A leader that was deposed may have a longer log than its successor, but not what that one wrote.
@@ -98,7 +99,25 @@ absl::StatusOr<Survivor> CheckSurvivor(const Fleet& fleet, const Observations& s
   const auto is_backed_up = [&](const catalog::Member& one) {
     return std::ranges::count(seen.known.members, one.id, &catalog::Member::id) > 0;
   };
-  return Survivor{{revision, facts.applied_index}, std::ranges::none_of(listed, is_backed_up), {}};
+  Survivor survivor{.position = {revision, facts.applied_index},
+                    .restored = std::ranges::none_of(listed, is_backed_up)};
+  for (const catalog::Member& one : listed) {
+    survivor.voters.insert(one.id);
+    survivor.votes = survivor.votes || SameUrls(one.peer_urls, own.peer_urls);
+  }
+  return survivor;
+}
+
+// A write was acknowledged once a quorum had it in their logs. That says nothing while the voters
+// were changing, or if the backups know of other voters.
+bool MeetEveryQuorum(std::vector<Survivor> survivors, const std::vector<uint64_t>& voter_ids) {
+  const std::set<uint64_t> voters(voter_ids.begin(), voter_ids.end());
+  std::erase_if(survivors, [](const Survivor& one) { return !one.log || !one.votes; });
+  const auto agrees = [&](const Survivor& one) {
+    return one.voters == voters && !one.log->changes_members;
+  };
+  return !survivors.empty() && 2 * survivors.size() >= voters.size() &&
+         std::ranges::all_of(survivors, agrees);
 }
 
 absl::Status CompareWithBackup(const Fleet& fleet, const Rows& backup, const Survivor& survivor,
@@ -119,21 +138,19 @@ absl::Status DownloadDb(const Fleet& fleet, const Member& member, const std::str
 
 // Brings the intact db at `path` to the end of the member's WAL. Where that cannot be applied, it
 // returns nothing and leaves the db as the member has it.
-absl::StatusOr<std::optional<LogEnd>> AddLog(const Fleet& fleet, const Member& member,
-                                             const std::string& path, const Progress& progress) {
-  const member::MemberOptions copy{
-      .data_dir = base::JoinPath(fleet.options().scratch_dir, "survivor"),
-      .files = &fleet.files(),
-      .clock = &fleet.clock()};
-  const std::string db = member::PathsOf(copy).db;
+absl::StatusOr<std::optional<LogEnd>> AddLog(const Fleet& fleet, const Judge& judge,
+                                             const Member& member, const std::string& path,
+                                             const Progress& progress) {
+  const std::string copy = base::JoinPath(fleet.options().scratch_dir, "survivor");
+  const std::string db = base::JoinPath(copy, "member/snap/db");
   RETURN_IF_ERROR(base::Annotate(
-      CopyLog(fleet.remote(member.destination), member.setup, copy),
+      CopyLog(fleet.remote(member.destination), member.setup, fleet.files(), copy),
       member.seat.name + ": cannot copy its WAL (to do without it, rename its folder there)"));
   RETURN_IF_ERROR(fleet.files().Rename(path, db));
-  const absl::StatusOr<LogEnd> end = ApplyWholeLog(copy);
+  const absl::StatusOr<LogEnd> end = judge.apply_whole_log(copy);
   if (absl::IsResourceExhausted(end.status())) return end.status();
   if (end.ok()) RETURN_IF_ERROR(fleet.files().Rename(db, path));
-  RETURN_IF_ERROR(base::RemoveTree(fleet.files(), copy.data_dir));
+  RETURN_IF_ERROR(base::RemoveTree(fleet.files(), copy));
   if (end.ok()) return std::optional(*end);
   progress(
       fmt::format("{}: its WAL is not used: {}", member.seat.name, base::Message(end.status())));
@@ -143,8 +160,8 @@ absl::StatusOr<std::optional<LogEnd>> AddLog(const Fleet& fleet, const Member& m
 
 // `path` has the backups' db, unless that could not be `built`. Leaves there the newest survivor
 // that has all of it.
-absl::Status TakeSurvivor(const Fleet& fleet, const Observations& seen, const Plan& plan,
-                          const absl::Status& built, const std::string& path,
+absl::Status TakeSurvivor(const Fleet& fleet, const Judge& judge, const Observations& seen,
+                          const Plan& plan, const absl::Status& built, const std::string& path,
                           const Progress& progress, Staged* staged) {
   Rows backup;
   Survivor best{.position = {.revision = staged->revision}};
@@ -160,6 +177,7 @@ absl::Status TakeSurvivor(const Fleet& fleet, const Observations& seen, const Pl
   const std::string copy = path + ".copy";
   std::string unused, behind;
   bool taken = false;
+  std::vector<Survivor> read;
   for (const Member& member : plan.members) {
     if (!member.may_be_newest) continue;
     const std::string& name = member.seat.name;
@@ -167,7 +185,7 @@ absl::Status TakeSurvivor(const Fleet& fleet, const Observations& seen, const Pl
     const absl::Status intact = CheckSurvivorsPages(fleet, copy);
     std::optional<LogEnd> log;
     if (intact.ok()) {
-      ASSIGN_OR_RETURN(log, AddLog(fleet, member, copy, progress));
+      ASSIGN_OR_RETURN(log, AddLog(fleet, judge, member, copy, progress));
     }
     absl::StatusOr<Survivor> survivor =
         intact.ok() ? CheckSurvivor(fleet, seen, plan, member.seat, copy) : intact;
@@ -187,6 +205,8 @@ absl::Status TakeSurvivor(const Fleet& fleet, const Observations& seen, const Pl
       continue;
     }
     const int64_t revision = survivor->position.revision;
+    staged->highest_revision = std::max(staged->highest_revision, revision);
+    read.push_back(*survivor);
     progress(fmt::format("{}: its data has revision {}", name, revision));
     if (!log.has_value()) unused += fmt::format("; also what only the unused WAL of {} has", name);
     if (!newest) {
@@ -202,11 +222,25 @@ absl::Status TakeSurvivor(const Fleet& fleet, const Observations& seen, const Pl
     staged->lost = "what was written after the last write that this member has, if anything";
   }
   staged->lost += unused;
+  staged->data_unused = !unused.empty();
+  staged->has_every_write = taken && MeetEveryQuorum(std::move(read), plan.journal.member_ids);
   RETURN_IF_ERROR(base::RemoveTree(fleet.files(), copy));
   if (taken) return absl::OkStatus();
   return absl::IsDataLoss(built) && !behind.empty()
              ? absl::DataLossError(std::string(base::Message(built)) + behind)
              : built;
+}
+
+int64_t RevisionsLost(const StoredPoint& stored, const Staged& staged, const Journal& journal) {
+  const int64_t after = std::max<int64_t>(0, stored.newest_revision - stored.revision);
+  // A rollback may cross the jump in revisions of an earlier restore.
+  const int64_t own = std::min(after, stored.revisions_after);
+  const int64_t beyond =
+      staged.highest_revision - std::max(stored.newest_revision, stored.revision);
+  // The backups may have what a wiped member wrote, which the plan has counted too.
+  return std::max<int64_t>(
+             0, own + std::max<int64_t>(0, beyond) - (staged.revision - stored.revision)) +
+         std::max(stored.revisions_after - own, journal.revisions_lost);
 }
 
 // A WAL segment is mostly zeros, which are cut off here and added again on the host.
@@ -255,7 +289,7 @@ absl::Status UploadMember(const Fleet& fleet, const Member& member, const std::s
 }  // namespace
 
 absl::StatusOr<Staged> Stage(const Fleet& fleet, const Observations& seen,
-                             const StoreReader& stores, const Plan& plan,
+                             const StoreReader& stores, const Judge& judge, const Plan& plan,
                              const Progress& progress) {
   const Journal& journal = plan.journal;
   ASSIGN_OR_RETURN(const StoredPoint stored, stores.reload());
@@ -275,16 +309,24 @@ absl::StatusOr<Staged> Stage(const Fleet& fleet, const Observations& seen,
   Staged staged{.revision = stored.revision,
                 .seen = stored.seen,
                 .source = journal.source,
-                .lost = stored.lost};
+                .lost = stored.lost,
+                .highest_revision = stored.newest_revision};
+  const Roster roster = RosterOf(seen, {});
+  for (const auto& [destination, host] : seen.hosts) {
+    if (host.response && roster.Counts(seen.known, *host.response) &&
+        host.response->cluster_id == seen.known.cluster_id)
+      staged.highest_revision = std::max(staged.highest_revision, host.response->revision);
+  }
   restore::NewCluster cluster{.db_path = base::JoinPath(fleet.options().scratch_dir, "db"),
                               .token = journal.token,
                               .replaces = stored.replaces};
   const absl::Status built = stores.build(cluster.db_path);
   const bool has_survivors = journal.action == Action::kRestore &&
                              std::ranges::any_of(plan.members, &Member::may_be_newest);
-  RETURN_IF_ERROR(has_survivors
-                      ? TakeSurvivor(fleet, seen, plan, built, cluster.db_path, progress, &staged)
-                      : built);
+  RETURN_IF_ERROR(has_survivors ? TakeSurvivor(fleet, judge, seen, plan, built, cluster.db_path,
+                                               progress, &staged)
+                                : built);
+  staged.revisions_lost = RevisionsLost(stored, staged, journal);
   RETURN_IF_ERROR(FitQuota(fleet, plan, cluster.db_path));
   cluster.bump_to = std::max(stored.safe_revision, staged.revision + kSurvivorMargin);
   progress(fmt::format("restoring revision {} of {}", staged.revision, staged.source));

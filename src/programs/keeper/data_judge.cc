@@ -1,15 +1,17 @@
-#include "recover/survivor_log.h"
+#include "data_judge.h"
 
+#include <algorithm>
 #include <utility>
 
 #include "base/random.h"
 #include "base/status.h"
 #include "member/apply/state_machine.h"
+#include "member/fault.h"
 #include "member/observer.h"
 #include "member/stored_log.h"
 #include "snapshot/check.h"
 
-namespace recover {
+namespace keeper {
 namespace {
 
 class UnheardObserver final : public member::MemberObserver {
@@ -30,9 +32,7 @@ absl::Status ApplyEntries(const member::MemberOptions& copy, const member::Store
   return backend.ForceCommit();
 }
 
-}  // namespace
-
-absl::StatusOr<LogEnd> ApplyWholeLog(member::MemberOptions copy) {
+absl::StatusOr<recover::LogEnd> ApplyWholeLog(member::MemberOptions copy) {
   const std::string db = member::PathsOf(copy).db;
   ASSIGN_OR_RETURN(member::DbFacts own, member::ReadDbFacts(copy, db, [] {}));
   ASSIGN_OR_RETURN(const member::StoredLog stored, member::ReadStoredLog(copy, std::move(own)));
@@ -42,9 +42,13 @@ absl::StatusOr<LogEnd> ApplyWholeLog(member::MemberOptions copy) {
     if (!checked.findings.empty()) return absl::DataLossError(checked.findings.front());
     RETURN_IF_ERROR(copy.files->Rename(stored.db.path, db));
   }
-  const LogEnd end{.cluster_id = stored.recovered.metadata.cluster_id,
-                   .term = stored.entries.empty() ? stored.start.term : stored.entries.back().term,
-                   .index = stored.last_index()};
+  const recover::LogEnd end{
+      .cluster_id = stored.recovered.metadata.cluster_id,
+      .term = stored.entries.empty() ? stored.start.term : stored.entries.back().term,
+      .index = stored.last_index(),
+      .changes_members = std::ranges::any_of(stored.entries, [&](const raft::Entry& entry) {
+        return entry.type != raft::EntryType::kNormal && entry.index > stored.db.index;
+      })};
   if (end.index <= stored.db.index) return end;
 
   copy.quota_bytes = -1;
@@ -61,4 +65,25 @@ absl::StatusOr<LogEnd> ApplyWholeLog(member::MemberOptions copy) {
   return end;
 }
 
-}  // namespace recover
+absl::StatusOr<recover::Verdict> InspectCopy(const member::MemberOptions& copy) {
+  const absl::Status status = member::Inspect(copy);
+  if (status.ok()) return recover::Verdict::kIntact;
+  const std::optional<member::Fault> fault = member::FaultOf(status);
+  if (!fault.has_value()) return status;
+  return fault == member::Fault::kDamagedLog || fault == member::Fault::kLostLog
+             ? recover::Verdict::kLogUnusable
+             : recover::Verdict::kDbUnusable;
+}
+
+}  // namespace
+
+recover::Judge ServersJudge(base::Files& files, base::Clock& clock) {
+  const auto at = [&files, &clock](const std::string& data_dir) {
+    return member::MemberOptions{.data_dir = data_dir, .files = &files, .clock = &clock};
+  };
+  return {
+      .inspect = [at](const std::string& data_dir) { return InspectCopy(at(data_dir)); },
+      .apply_whole_log = [at](const std::string& data_dir) { return ApplyWholeLog(at(data_dir)); }};
+}
+
+}  // namespace keeper
