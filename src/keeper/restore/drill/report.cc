@@ -6,32 +6,10 @@
 #include <nlohmann/json.hpp>
 
 #include "base/time_text.h"
+#include "text/html.h"
 
 namespace drill {
 namespace {
-
-std::string Escaped(std::string_view text) {
-  std::string out;
-  for (const char c : text) {
-    switch (c) {
-      case '&':
-        out += "&amp;";
-        break;
-      case '<':
-        out += "&lt;";
-        break;
-      case '>':
-        out += "&gt;";
-        break;
-      case '"':
-        out += "&quot;";
-        break;
-      default:
-        out += c;
-    }
-  }
-  return out;
-}
 
 double Seconds(base::Duration d) { return std::chrono::duration<double>(d).count(); }
 
@@ -71,10 +49,10 @@ std::string ReportJson(const Report& report) {
 std::string ReportHtml(const Report& report) {
   std::string rows;
   for (const Phase& phase : report.phases) {
-    rows +=
-        fmt::format("<tr class=\"{}\"><td>{}</td><td>{:.1f} s</td><td>{}</td><td>{}</td></tr>\n",
-                    phase.passed ? "passed" : "failed", Escaped(phase.name), Seconds(phase.took),
-                    phase.passed ? "passed" : "FAILED", Escaped(phase.text));
+    rows += fmt::format(
+        "<tr class=\"{}\"><td>{}</td><td>{:.1f} s</td><td>{}</td><td>{}</td></tr>\n",
+        phase.passed ? "passed" : "failed", text::EscapeHtml(phase.name), Seconds(phase.took),
+        phase.passed ? "passed" : "FAILED", text::EscapeHtml(phase.text));
   }
   return fmt::format(
       "<!DOCTYPE html>\n<html lang=\"en\"><head><meta charset=\"utf-8\"><title>Drill of "
@@ -85,7 +63,7 @@ std::string ReportHtml(const Report& report) {
       "<body><h1>Drill of {0}: {1}</h1>\n<p>{2}, revision {3}, timeline {4}. Recovery took {5:.1f} "
       "s; {6:.1f} s of changes would have been lost.</p>\n<table><tr><th>Phase</th><th>Time</th>"
       "<th>Result</th><th>Seen</th></tr>\n{7}</table></body></html>\n",
-      Escaped(report.cluster), report.Passed() ? "passed" : "FAILED",
+      text::EscapeHtml(report.cluster), report.Passed() ? "passed" : "FAILED",
       base::Rfc3339(report.began, 0), report.revision, report.timeline.Name(),
       Seconds(report.Rto()), Seconds(report.rpo), rows);
 }

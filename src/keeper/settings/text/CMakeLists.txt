@@ -1,1 +1,1 @@
-engram_library(text DEPS base EXTERNAL absl::function_ref)
+engram_library(text DEPS base EXTERNAL absl::function_ref absl::strings)
