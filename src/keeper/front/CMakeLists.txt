@@ -1,3 +1,3 @@
-foreach(library ops history protocol http_api dashboard service)
+foreach(library ops history report protocol http_api dashboard service)
   add_subdirectory(${library})
 endforeach()

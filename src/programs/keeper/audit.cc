@@ -18,7 +18,7 @@ constexpr FlagSpec kAuditFlags[] = {
 std::vector<std::string> AuditRow(const repository::AuditEntry& entry) {
   return {TimeText(entry.at), entry.who, entry.command,
           (entry.outcome.empty() ? "started" : entry.outcome) +
-              (entry.restored.empty() ? "" : ", restored " + entry.restored)};
+              (entry.restored.what.empty() ? "" : ", restored " + entry.restored.what)};
 }
 
 std::string AuditTable(const ops::AuditResult& result) {

@@ -139,6 +139,8 @@ Command ListCommand();
 Command DescribeCommand();
 Command WindowsCommand();
 Command StatusCommand();
+Command ReportCommand();
+Command RetireCommand();
 Command AcceptCommand();
 Command VerifyCommand();
 Command CheckCommand();

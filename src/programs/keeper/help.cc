@@ -13,6 +13,8 @@ namespace {
 constexpr std::string_view kExamples[] = {
     "status",
     "status --check",
+    "report",
+    "report --since 90d --html report.html",
     "changes --since 30m",
     "changes --deleted -n shop",
     "undelete namespace/shop --kubeconfig admin.conf",
@@ -52,6 +54,7 @@ constexpr std::string_view kExamples[] = {
     "keep 48211",
     "annotate 48211 'before the upgrade'",
     "accept",
+    "retire",
     "prune",
     "prune --yes",
     "audit",

@@ -74,7 +74,8 @@ Command RootCommand() {
   const auto add = [&](std::string_view group, std::vector<Command> commands) {
     for (Command& command : commands) root.commands.emplace_back(std::move(command)).group = group;
   };
-  add("Every day:", {StatusCommand(), ChangesCommand(), BackupCommand(), UiCommand()});
+  add("Every day:",
+      {StatusCommand(), ReportCommand(), ChangesCommand(), BackupCommand(), UiCommand()});
   add("Get something back:",
       {UndeleteCommand(), RecoverCommand(), RestoreCommand(), WindowsCommand()});
   add("Set up:", {InitCommand(), RunCommand(), CheckCommand(), ImportCommand(), KeysCommand()});
@@ -83,7 +84,7 @@ Command RootCommand() {
   add("Test and repair backups:",
       {VerifyCommand(), DrillCommand(), RepairCommand(), CopyCommand()});
   add("Manage backups:", {ListCommand(), DescribeCommand(), KeepCommand(), AnnotateCommand(),
-                          AcceptCommand(), PruneCommand(), AuditCommand()});
+                          AcceptCommand(), RetireCommand(), PruneCommand(), AuditCommand()});
   add("Recover by hand:", {PlanCommand(), ApplyCommand(), BundleCommand()});
   add("About this program:",
       {{.name = "version", .usage = "", .summary = "Print the version", .run = RunVersion},

@@ -103,7 +103,7 @@ struct Audited {
   repository::Environment env;
   config::Config config;
   std::string command;
-  std::string restored;
+  repository::Restored restored;
 };
 std::optional<Audited>& CurrentCommand() {
   static std::optional<Audited> current;
@@ -112,8 +112,8 @@ std::optional<Audited>& CurrentCommand() {
 
 // Commands that show which backups there are, and nothing of their content.
 bool IsUnaudited(std::string_view path) {
-  for (const std::string_view name :
-       {"list", "describe", "windows", "status", "check", "audit", "keys list", "drill history"}) {
+  for (const std::string_view name : {"list", "describe", "windows", "status", "check", "audit",
+                                      "report", "keys list", "drill history"}) {
     if (path == fmt::format("engram-keeper {}", name)) return true;
   }
   return false;
@@ -128,21 +128,23 @@ void AuditBegin(const Invocation& invocation, const Session& session) {
   const absl::Status written = repository::Audit(session.env, session.config, command, "");
   // A restore on a bare host must not fail for want of a place for this.
   if (!written.ok()) return Warn(fmt::format("no audit entry: {}", base::Message(written)));
-  CurrentCommand().emplace(Audited{session.env, session.config, std::move(command), ""});
+  CurrentCommand().emplace(Audited{session.env,
+                                   session.config,
+                                   std::move(command),
+                                   {.action = std::string(invocation.command->name)}});
 }
 
 }  // namespace
 
 void AuditRestored(std::string what) {
-  if (CurrentCommand().has_value()) CurrentCommand()->restored = std::move(what);
+  if (CurrentCommand().has_value()) CurrentCommand()->restored.what = std::move(what);
 }
 
 void AuditEnd(int code) {
   const std::optional<Audited> current = std::exchange(CurrentCommand(), std::nullopt);
   if (!current.has_value()) return;
-  const absl::Status written =
-      repository::Audit(current->env, current->config, current->command,
-                        fmt::format("exit status {}", code), current->restored);
+  const absl::Status written = repository::Audit(current->env, current->config, current->command,
+                                                 repository::OutcomeOf(code), current->restored);
   if (!written.ok()) Warn(fmt::format("no audit entry: {}", base::Message(written)));
 }
 
@@ -221,6 +223,7 @@ int OpenForCluster(const Invocation& invocation, Session* session, size_t words,
   if (session->cluster == nullptr) {
     return Fail(kUsage, fmt::format("name one of the clusters: {}", NamesOf(session->config)));
   }
+  if (CurrentCommand().has_value()) CurrentCommand()->restored.cluster = session->cluster->name;
   return session->words.size() >= words ? kOk : FailUsage(invocation);
 }
 

@@ -42,9 +42,9 @@ constexpr FlagSpec kAccessFlags[] = {
 };
 
 constexpr std::string_view kReadingCommands[] = {
-    "list",          "describe",       "windows",  "verify",  "history",
-    "get",           "diff",           "export",   "sandbox", "drill run",
-    "drill history", "bundle extract", "undelete", "changes", "audit"};
+    "list",     "describe", "windows", "verify",    "history",       "get",
+    "diff",     "export",   "sandbox", "drill run", "drill history", "bundle extract",
+    "undelete", "changes",  "audit",   "report",    "retire"};
 // These read backups, too, and look at the live cluster.
 constexpr std::string_view kComparingCommands[] = {"status", "restore", "recover",
                                                    "plan",   "apply",   "ui"};

@@ -8,6 +8,7 @@
 
 #include "catalog/schedule.h"
 #include "commands.h"
+#include "ops/each_cluster.h"
 #include "ops/store_state.h"
 #include "text/escape.h"
 
@@ -52,6 +53,52 @@ std::vector<std::string> StatusRow(const ops::StatusResult& status) {
           verdict.Protected() ? "protected" : "at risk"};
 }
 
+std::vector<std::string> FleetRow(const ops::StatusResult& status) {
+  const agent::Verdict& verdict = status.verdict;
+  const std::vector<agent::KeeperState>& keepers = status.stores.keepers;
+  std::string drill = "none";
+  if (verdict.drill.has_value()) {
+    drill = fmt::format("{} {} ago", verdict.drill->passed ? "passed" : "failed",
+                        SpanText(status.now - verdict.drill->began));
+  }
+  return {status.cluster, verdict.Protected() ? "protected" : "at risk",
+          verdict.rpo.has_value() ? SpanText(*verdict.rpo) : "-",
+          keepers.empty()
+              ? "none recorded"
+              : fmt::format("{} of {}", std::ranges::count_if(keepers, &agent::KeeperState::Runs),
+                            keepers.size()),
+          drill};
+}
+
+// Each keeper's own verdict, unless all say the same as the cluster's row: protected.
+std::string KeepersText(const ops::StatusResult& status) {
+  const std::vector<agent::KeeperState>& keepers = status.stores.keepers;
+  const auto is_well = [](const agent::KeeperState& keeper) {
+    return keeper.state == agent::KeeperState::kProtected;
+  };
+  if (!status.verdict.by_keepers || std::ranges::all_of(keepers, is_well)) return "";
+  std::vector<std::vector<std::string>> rows = {{"KEEPER", "ID", "SAYS", "RPO", "LAST HEARD"}};
+  for (const agent::KeeperState& keeper : keepers) {
+    rows.push_back({keeper.Name(), keeper.writer, std::string(keeper.StateText()),
+                    keeper.Runs() && keeper.rpo.has_value() ? SpanText(*keeper.rpo) : "-",
+                    SpanText(status.now - keeper.at) + " ago"});
+  }
+  return fmt::format("\nThe keepers of {}:\n{}", status.cluster, Table(rows));
+}
+
+// A distant bucket takes a second or more for each, so they are read side by side.
+std::vector<absl::StatusOr<ops::StatusResult>> StatusOfEach(
+    const std::vector<const config::Cluster*>& clusters, Session* session) {
+  std::vector<ops::Context> contexts;
+  for (const config::Cluster* cluster : clusters) {
+    session->cluster = cluster;
+    contexts.push_back(session->context());
+  }
+  std::vector<absl::StatusOr<ops::StatusResult>> results(clusters.size());
+  ops::ForEachCluster(contexts.size(), [&](size_t i) { results[i] = ops::Status(contexts[i]); });
+  return results;
+}
+
 std::string RisksText(const ops::StatusResult& status) {
   if (status.verdict.Protected()) return "";
   std::string lines = fmt::format("\n{} is at risk:\n", status.cluster);
@@ -71,22 +118,29 @@ int RunStatus(const Invocation& invocation) {
   nlohmann::json json = nlohmann::json::array();
   std::vector<std::vector<std::string>> rows = {
       {"CLUSTER", "RPO NOW", "PROOF", "WINDOW", "STORES", "RETENTION", "STATE"}};
+  std::vector<std::vector<std::string>> fleet = {
+      {"CLUSTER", "STATE", "RPO", "KEEPERS", "LAST DRILL"}};
+  bool by_keepers = false;
   std::string advice;
   std::vector<std::string> at_risk;
   int code = kOk;
-  for (const config::Cluster* cluster : clusters) {
-    session.cluster = cluster;
-    const auto status = ops::Status(session.context());
+  const auto statuses = StatusOfEach(clusters, &session);
+  for (size_t i = 0; i < clusters.size(); ++i) {
+    const config::Cluster* const cluster = clusters[i];
+    const absl::StatusOr<ops::StatusResult>& status = statuses[i];
     if (!status.ok()) {
       code = Fail(status.status());
       rows.push_back({cluster->name, "?", "?", "?", "?", "?", "UNKNOWN: no store can be read"});
+      fleet.push_back({cluster->name, "UNKNOWN: no store can be read", "?", "?", "?"});
       json.push_back(ops::UnknownStatusJson(cluster->name));
       continue;
     }
     rows.push_back(StatusRow(*status));
+    fleet.push_back(FleetRow(*status));
+    by_keepers = by_keepers || status->verdict.by_keepers;
     json.push_back(ops::ToJson(*status));
     if (!status->verdict.Protected()) at_risk.push_back(cluster->name);
-    advice += RisksText(*status);
+    advice += RisksText(*status) + KeepersText(*status);
     for (const std::string& line : status->passed_over) {
       advice +=
           fmt::format("\nEndpoint of {} passed over: {}\n", cluster->name, text::Escape(line));
@@ -102,7 +156,7 @@ int RunStatus(const Invocation& invocation) {
     }
   }
 
-  Print(session, json, [&] { return Table(rows) + advice; });
+  Print(session, json, [&] { return Table(by_keepers ? fleet : rows) + advice; });
   if (code != kOk || at_risk.empty() || !invocation.flags->Bool("check")) return code;
   return Fail(kUnproven, fmt::format("not protected: {}", fmt::join(at_risk, ", ")));
 }

@@ -534,9 +534,9 @@ class Keeper:
     # what lies in the stores
 
     def objects(self, number=0, kind=""):
-        """Paths in a store, oldest name first. kind: fulls, archive, log; prod=audit or prod=setup, which are otherwise left out."""
+        """Paths in a store, oldest name first. kind: fulls, archive, log; or a folder beside `prod`, which is otherwise left out."""
         return sorted(p for p in self.store(number).rglob("*") if p.is_file() and ".incoming" not in p.parts
-                      and (kind in p.parts if kind else not {"prod=audit", "prod=setup"} & set(p.parts)))
+                      and (kind in p.parts if kind else not {"prod=audit", "prod=setup", "prod=verdicts", "prod=drills"} & set(p.parts)))
 
     def leaves_nothing_readable(self):
         left = list((self.state_dir / "scratch").iterdir())

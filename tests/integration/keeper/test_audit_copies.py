@@ -5,7 +5,6 @@ import json
 import os
 import shutil
 import subprocess
-import time
 
 import rig
 from harness.programs import release_program
@@ -97,7 +96,7 @@ def test_copies_follow_new_keys(keeper):
     keeper.fails(KEY, "audit", "--stored")
 
 
-def test_copies_older_than_every_snapshot_expire_and_stay_away(member, keeper):
+def test_copies_older_than_13_months_and_every_snapshot_expire_and_stay_away(member, keeper):
     keeper.ok("backup")
     add_entries(keeper, 248, "long ago")
     keeper.ok("backup")
@@ -106,17 +105,6 @@ def test_copies_older_than_every_snapshot_expire_and_stay_away(member, keeper):
     keeper.ok("prune", "--shorten", "--yes")
     keeper.ok("backup")
     assert len(copies(keeper)) == 1 and len(stored(keeper)) == 56
-
-    # So do those of a writer that is gone.
-    [gone] = copies(keeper)
-    shutil.rmtree(keeper.state_dir)
-    second = int(time.time())
-    wait_for("the next second", lambda: time.time() >= second + 1)
-    for value in "123":
-        member.put("/a", value)
-        keeper.ok("backup")
-    keeper.ok("prune", "--yes")
-    assert not gone.exists() and len(copies(keeper)) == 1
 
 
 def test_the_last_release_ignores_the_copies(keeper, monkeypatch, tmp_path):

@@ -1,4 +1,5 @@
 """Raises each kind of risk, does what `status` advises, runs its command as printed, and sees the risk end."""
+import contextlib
 import json
 import os
 import pty
@@ -10,6 +11,7 @@ from pathlib import Path
 import pytest
 from test_clocks import Clock
 from engram_testing import BIN, wait_for
+from fake_s3 import LoopbackServer, Response
 from harness.db_file import without_checksums
 from harness.ssh_hosts import HERE, Plane
 from rig import UNPROVEN
@@ -249,6 +251,28 @@ def test_store_away_under_a_daemon(r):
     away = r.keeper.store(1).rename(r.folder / "away")
     r.client.put("/b", "2")
     follow(r.keeper, "store store1 cannot be written", "once that is fixed", lambda: away.rename(r.keeper.store(1)))
+
+
+@raises("kKeeperSilent")
+def test_another_keeper_is_gone(r):
+    gone = second_keeper(r, segment=0)
+    shift_clock(gone, -600)
+    gone.start(wait=False)
+    wait_for("its verdict", lambda: gone.objects(kind="prod=verdicts"))
+    gone.stop()
+    follow(r.keeper, "has been silent since", "if its node is gone for good")
+
+
+@raises("kHeartbeatFails")
+def test_heartbeat_url_is_wrong(r, cleanup):
+    receiver = cleanup.enter_context(contextlib.closing(LoopbackServer(lambda request: Response(200 if request.key == "/right" else 404))))
+    url = r.folder / "url"
+    url.touch(0o600)
+    url.write_text(f"{receiver.url}/wrong")
+    r.keeper.configure(cluster_more=f"heartbeat_url_file: {url}")
+    r.keeper.start()
+    wait_for("the metrics to show it", lambda: (r.keeper.metric("protected"), r.keeper.metric("backing_up")) == (0, 1))
+    follow(r.keeper, "the heartbeat URL cannot be called", "check the URL", lambda: url.write_text(f"{receiver.url}/right"))
 
 
 def let_another_keeper_take_over(r, **changes):

@@ -234,6 +234,9 @@ void ClusterAgent::Stop() {
 }
 
 AgentReport ClusterAgent::report() { return impl_->monitor.report(); }
+void ClusterAgent::SetHeartbeatProblem(std::string problem) {
+  impl_->monitor.SetHeartbeatProblem(std::move(problem));
+}
 const Context& ClusterAgent::context() const { return impl_->context; }
 
 }  // namespace agent

@@ -60,6 +60,8 @@ class ClusterAgent {
 
   // Waits for neither the stores nor the cluster.
   AgentReport report();
+  // As Monitor::SetHeartbeatProblem.
+  void SetHeartbeatProblem(std::string problem);
   const Context& context() const;
 
  private:

@@ -41,6 +41,10 @@ StoreSummary SummarizeStores(const repository::Repository& stored) {
       Summarize(stored.cluster(), stored.catalog(), unopened, stored.env().clock.Wall(),
                 stored.config().encryption.recipients);
   summary.on_member_disk = StoresAreOnMemberDisk(stored.env(), stored.config(), stored.cluster());
+  const catalog::Time now = stored.env().clock.Wall();
+  summary.keepers =
+      KeepersNow(repository::ReadLastVerdicts(repository::RecordsOf(stored), now).keepers, now);
+  summary.own_writer = stored.catalog().own_writer;
   return summary;
 }
 

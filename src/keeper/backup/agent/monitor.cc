@@ -115,7 +115,11 @@ Monitor::Monitor(const Context& context, TimelineTracker& tracker, WorkSharing& 
 base::Duration Monitor::Step() {
   const base::Clock& clock = context_.env.clock;
   const AgentReport before = report();
-  PublishProblems(ProblemsOf(context_.cluster.policy, before.state));
+  std::vector<std::string> problems = ProblemsOf(context_.cluster.policy, before.state);
+  for (const catalog::Risk& risk : before.verdict.risks) {
+    if (risk.kind == catalog::RiskKind::kHeartbeatFails) problems.push_back(risk.what);
+  }
+  PublishProblems(problems);
   NoteDelivered(before.state);
   NoteEvent(before);
 
@@ -250,6 +254,8 @@ AgentReport Monitor::report() {
     evidence = evidence_;
     if (own_drill_.has_value()) evidence.scheduled_drill = own_drill_;
     reading_overdue = reading_due_.has_value() && context_.env.clock.Monotonic() > *reading_due_;
+    out.judged = reading_began_.has_value() || reading_overdue;
+    evidence.heartbeat_problem = heartbeat_problem_;
     if (!stores_lost_data_) evidence.daemon_rpo = state.uncovered_for;
   }
   // The daemon itself knows only its last snapshot, and nothing of drills.
@@ -287,6 +293,11 @@ bool Monitor::HasReadSince(base::Duration time) {
   const base::MutexLock lock(mutex_);
   reading_wanted_since_ = time;
   return reading_began_ >= time;
+}
+
+void Monitor::SetHeartbeatProblem(std::string problem) {
+  const base::MutexLock lock(mutex_);
+  heartbeat_problem_ = std::move(problem);
 }
 
 void Monitor::OnDrill(const DrillResult& result) {

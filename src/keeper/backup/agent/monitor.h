@@ -31,6 +31,7 @@ base::Duration PauseAfterReading(base::Duration took, bool settled, base::Durati
 struct AgentReport {
   AgentState state;
   Verdict verdict;
+  bool judged = false;  // the stores and the cluster were asked at least once
 };
 
 class Monitor {
@@ -54,6 +55,8 @@ class Monitor {
   // next step reads them.
   bool HasReadSince(base::Duration time);
   void OnDrill(const DrillResult& result);
+  // Why the heartbeat URL cannot be called; empty: it can.
+  void SetHeartbeatProblem(std::string problem);
 
  private:
   absl::StatusOr<StoreSummary> ReadStores();
@@ -91,6 +94,7 @@ class Monitor {
   base::Mutex mutex_;
   Evidence evidence_ ABSL_GUARDED_BY(mutex_);
   std::optional<DrillResult> own_drill_ ABSL_GUARDED_BY(mutex_);  // it may not have been saved
+  std::string heartbeat_problem_ ABSL_GUARDED_BY(mutex_);
   // By the steady clock.
   std::optional<base::Duration> reading_began_ ABSL_GUARDED_BY(mutex_);
   std::optional<base::Duration> reading_wanted_since_ ABSL_GUARDED_BY(mutex_);

@@ -1,8 +1,10 @@
 #include "agent/verdict.h"
 
 #include <fmt/format.h>
+#include <fmt/ranges.h>
 
 #include <algorithm>
+#include <functional>
 #include <map>
 #include <utility>
 
@@ -486,6 +488,62 @@ Risk RiskOfNoResponse(const config::Cluster& cluster, const absl::Status& why) {
           {Remedy::kCheck}};
 }
 
+// What any reader of the stores can tell, whatever the policy and whichever stores it reaches.
+bool IsOfStoredData(const Risk& risk) {
+  constexpr RiskKind kKinds[] = {RiskKind::kAlarm,          RiskKind::kMembersDisagree,
+                                 RiskKind::kNoRestorePoint, RiskKind::kSnapshotDamaged,
+                                 RiskKind::kObjectsLost,    RiskKind::kLogFindings,
+                                 RiskKind::kDrillFailed};
+  return std::ranges::count(kKinds, risk.kind) > 0;
+}
+
+// Requires a keeper that runs.
+void AdoptVerdictsOf(const std::vector<KeeperState>& keepers, Verdict* verdict) {
+  std::erase_if(verdict->risks, std::not_fn(IsOfStoredData));
+  verdict->rpo.reset();
+  verdict->restore_point_overdue = verdict->drill_overdue = false;
+  std::map<RiskKind, std::pair<std::vector<std::string>, std::string>> causes;  // hosts, and a text
+  for (const KeeperState& keeper : keepers) {
+    if (!keeper.Runs()) continue;
+    if (keeper.rpo.has_value())
+      verdict->rpo = std::min(*keeper.rpo, verdict->rpo.value_or(*keeper.rpo));
+    bool quorum = true;
+    for (const repository::Cause& cause : keeper.causes) {
+      quorum = quorum && cause.kind != RiskKind::kClusterSilent &&
+               cause.kind != RiskKind::kClusterRefuses && cause.kind != RiskKind::kQuorumLost;
+      auto& [hosts, text] =
+          causes.try_emplace(cause.kind, std::vector<std::string>(), cause.text).first->second;
+      if (std::ranges::count(hosts, keeper.Name()) == 0) hosts.push_back(keeper.Name());
+    }
+    verdict->quorum = verdict->quorum || quorum;
+  }
+  for (const auto& [kind, said] : causes) {
+    verdict->suspect = verdict->suspect || kind == RiskKind::kAlarm ||
+                       kind == RiskKind::kMembersDisagree || kind == RiskKind::kHistoryDiverged ||
+                       kind == RiskKind::kClusterSplit;
+    if (std::ranges::count(verdict->risks, kind, &Risk::kind) > 0) continue;
+    verdict->risks.push_back({kind,
+                              fmt::format("on {}: {}", fmt::join(said.first, ", "), said.second),
+                              "to see what to do, run",
+                              {Remedy::kStatus}});
+  }
+}
+
+void JudgeKeepers(const config::Cluster& cluster, const StoreSummary& stores, Verdict* verdict) {
+  verdict->by_keepers = cluster.endpoints.empty() && !stores.keepers.empty();
+  const bool any_runs = std::ranges::any_of(stores.keepers, &KeeperState::Runs);
+  if (verdict->by_keepers && any_runs) AdoptVerdictsOf(stores.keepers, verdict);
+  for (const KeeperState& keeper : stores.keepers) {
+    // One that was just stopped may be restarting, and the others cover for it.
+    const bool missed = keeper.state == KeeperState::kSilent || (verdict->by_keepers && !any_runs);
+    if (!missed || keeper.writer == stores.own_writer) continue;
+    verdict->risks.push_back({RiskKind::kKeeperSilent,
+                              keeper.SilenceText(),
+                              "start it, or if its node is gone for good, run",
+                              {Remedy::kRetire}});
+  }
+}
+
 }  // namespace
 
 bool IsOverdue(catalog::Time last, base::Duration every, catalog::Time now) {
@@ -604,12 +662,16 @@ Verdict Judge(const config::Cluster& cluster, const Evidence& evidence, catalog:
                      "the daemon goes on once that is fixed; for details, run",
                      {Remedy::kCheck}});
   }
+  if (!evidence.heartbeat_problem.empty())
+    risks.push_back({RiskKind::kHeartbeatFails, evidence.heartbeat_problem});
+  if (evidence.stores.ok()) JudgeKeepers(cluster, *evidence.stores, &verdict);
   return verdict;
 }
 
 bool Verdict::BacksUp() const {
   return std::ranges::all_of(risks, [](const Risk& risk) {
-    return risk.kind == RiskKind::kUntested || risk.kind == RiskKind::kStoresOnMemberDisk;
+    return risk.kind == RiskKind::kUntested || risk.kind == RiskKind::kStoresOnMemberDisk ||
+           risk.kind == RiskKind::kKeeperSilent || risk.kind == RiskKind::kHeartbeatFails;
   });
 }
 

@@ -5,7 +5,11 @@
 // the policy, with one store and one identity; every store answers and has its copies, the newest
 // snapshot is intact and not suspect, the cluster has a quorum and continues the history that was
 // backed up. A drill has passed with the present set-up (set_up.h), and the last one did not fail.
-// No drill, verification or bundle is overdue. What is not known is a risk.
+// No drill, verification or bundle is overdue, and no keeper is silent. What is not known is a
+// risk.
+//
+// A reader without endpoints, such as one with only the kit, knows neither the cluster nor its
+// policy. It takes the keepers' own verdicts for those, and judges only what the stores hold.
 #pragma once
 
 #include <cstddef>
@@ -16,6 +20,7 @@
 #include <vector>
 
 #include "absl/status/statusor.h"
+#include "agent/keepers.h"
 #include "agent/set_up.h"
 #include "agent/sufficiency.h"
 #include "capture/timeline.h"
@@ -70,6 +75,8 @@ struct StoreSummary {
   size_t findings = 0;
   std::vector<catalog::Risk> bundle_risks;
   std::vector<std::string> unreadable;  // stores, by name
+  std::vector<KeeperState> keepers;     // that have recorded a verdict, and are not gone
+  std::string own_writer;               // empty: this is no keeper's state directory
 };
 // `unopened` names the stores that could not even be opened. `recipients` are this keeper's.
 StoreSummary Summarize(const config::Cluster& cluster, const ledger::Catalog& known,
@@ -91,6 +98,7 @@ struct Evidence {
   // store to the second, while the stores learn of an idle cluster once a minute.
   std::optional<base::Duration> daemon_rpo;
   std::vector<std::string> daemon_problems;
+  std::string heartbeat_problem;               // empty: there is none
   std::optional<DrillResult> scheduled_drill;  // which may have failed before it had a report
   catalog::Time last_tested{0};                // see LoadLastTested
   Schedules schedules;
@@ -109,9 +117,11 @@ struct Verdict {
   bool restore_point_overdue = false;
   bool drill_overdue = false;
   bool verification_overdue = false;
+  bool by_keepers = false;                     // it rests on their recorded verdicts
   std::vector<std::string> Sentences() const;  // of the risks
   bool Protected() const { return risks.empty(); }
-  // Whether it is protected but for a first drill, or for a store on another disk.
+  // Whether it is protected but for a first drill, a store on another disk, another keeper or the
+  // heartbeat URL.
   bool BacksUp() const;
 };
 Verdict Judge(const config::Cluster& cluster, const Evidence& evidence, catalog::Time now);

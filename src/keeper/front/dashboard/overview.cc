@@ -19,80 +19,12 @@ namespace {
 constexpr int kDaysShown = 30;
 constexpr base::Duration kDay = std::chrono::hours(24);
 
-// For a banner, so without flags, paths or ids.
-const char* TitleOf(catalog::RiskKind kind) {
-  using enum catalog::RiskKind;
-  switch (kind) {
-    case kAlarm:
-      return "The newest backups are suspect.";
-    case kMembersDisagree:
-      return "Members hold different data.";
-    case kHistoryDiverged:
-      return "The cluster's history has diverged from the backups.";
-    case kClusterSplit:
-      return "The cluster is split.";
-    case kClusterUnknown:
-      return "The state of the cluster is unknown.";
-    case kClusterSilent:
-      return "The cluster does not respond.";
-    case kClusterRefuses:
-      return "The keeper cannot log in to the cluster.";
-    case kQuorumLost:
-      return "The cluster has no quorum.";
-    case kNoRestorePoint:
-      return "There is no backup that can be restored.";
-    case kRestorePointOverdue:
-      return "A new restore point is overdue.";
-    case kRecordInFuture:
-      return "The newest backup is dated in the future.";
-    case kClockChanged:
-      return "The keeper's clock has changed.";
-    case kStoreUnreadable:
-      return "A store cannot be read.";
-    case kStoreLags:
-      return "A store lacks the newest restore point.";
-    case kStoresOnMemberDisk:
-      return "The backups are on the member's own disk.";
-    case kRecipientsDiffer:
-      return "No single key decrypts the newest restore point.";
-    case kSnapshotDamaged:
-      return "The newest snapshot is damaged or missing.";
-    case kSnapshotDistrusted:
-      return "The newest snapshot may hold a wrong value.";
-    case kSnapshotWithoutQuorum:
-      return "The newest snapshot may lack writes.";
-    case kCopiesMissing:
-      return "A store lacks some backups.";
-    case kObjectsLost:
-      return "Some backups have no intact copy.";
-    case kLogFindings:
-      return "A log of the backups is damaged.";
-    case kBundleIncomplete:
-      return "A host's bundle is incomplete.";
-    case kBundleLacksKey:
-      return "No bundle has the key for some values.";
-    case kBundleExpires:
-      return "A certificate has expired or is about to.";
-    case kBundleOverdue:
-      return "A bundle is overdue.";
-    case kDrillFailed:
-      return "The last drill failed.";
-    case kDrillOverdue:
-      return "A drill is overdue.";
-    case kUntested:
-      return "No restore has been tried with this set-up.";
-    case kVerificationOverdue:
-      return "A verification is overdue.";
-    case kDaemonProblem:
-      break;
-  }
-  return "The keeper reports a problem.";
-}
-
 // Whether the risk says only that the cluster was not asked, or that its policy is not known.
 bool IsOfWhatWasNotAsked(const catalog::Risk& risk, const config::Cluster& cluster,
                          const ops::StatusResult& status, const catalog::Inventory& inventory) {
   if (!cluster.endpoints.empty()) return false;
+  // A keeper that runs has asked the cluster, and knows the policy.
+  if (std::ranges::any_of(status.stores.keepers, &agent::KeeperState::Runs)) return false;
   if (risk.kind == catalog::RiskKind::kClusterUnknown) return true;
   if (risk.kind != catalog::RiskKind::kRestorePointOverdue || !status.verdict.rpo.has_value() ||
       !status.stores.timeline.has_value()) {
@@ -107,7 +39,10 @@ bool IsOfWhatWasNotAsked(const catalog::Risk& risk, const config::Cluster& clust
 nlohmann::json UnknownsJson(const config::Cluster& cluster, const ops::StatusResult& status,
                             bool configured) {
   nlohmann::json out = nlohmann::json::array();
-  if (cluster.endpoints.empty()) out.push_back("cluster");
+  if (cluster.endpoints.empty() &&
+      std::ranges::none_of(status.stores.keepers, &agent::KeeperState::Runs)) {
+    out.push_back("cluster");
+  }
   if (!status.verdict.drill.has_value() && !status.stores.unreadable.empty()) {
     out.push_back("last_drill");
   }
@@ -166,7 +101,7 @@ nlohmann::json OverviewJson(const config::Cluster& cluster, const catalog::Inven
     // Of the two ways out of an alarm, the one to copy is the one that loses nothing.
     const bool restores =
         risk.kind == catalog::RiskKind::kAlarm && !status.restore_last_good.empty();
-    out["risks"].push_back({{"title", TitleOf(risk.kind)},
+    out["risks"].push_back({{"title", catalog::TitleOf(risk.kind)},
                             {"text", risk.Sentence()},
                             {"command", restores ? status.restore_last_good : status.remedies[i]}});
     if (restores) {

@@ -14,7 +14,7 @@ nlohmann::json AuditEntryJson(const repository::AuditEntry& entry) {
                         {"who", entry.who},
                         {"command", entry.command},
                         {"outcome", entry.outcome}};
-  if (!entry.restored.empty()) out["restored"] = entry.restored;
+  repository::PutRestored(entry.restored, &out);
   return out;
 }
 
@@ -33,12 +33,13 @@ nlohmann::json ToJson(const AuditResult& result) {
 }
 
 absl::StatusOr<StoredAuditResult> StoredAudit(const Context& context) {
-  auto stored = repository::ReadAuditCopies(
+  const auto source = repository::OpenRecords(
       repository::Repository::Of(context.env, context.config, context.cluster),
       context.trust_any_signer);
-  if (!stored.ok()) return WithExit(kKey, stored.status());
-  StoredAuditResult result{.entries = std::move(stored->entries)};
-  for (const absl::Status& failure : stored->failures) {
+  if (!source.ok()) return WithExit(kKey, source.status());
+  repository::StoredAudit stored = repository::ReadAuditCopies(*source);
+  StoredAuditResult result{.entries = std::move(stored.entries)};
+  for (const absl::Status& failure : stored.failures) {
     if (!result.outcome.ok()) context.messages.Warn(std::string(base::Message(failure)));
     result.outcome.Update(failure);
   }

@@ -20,6 +20,7 @@
 #include "ops/command_target.h"
 #include "ops/drill_programs.h"
 #include "ops/host.h"
+#include "repository/drill_results.h"
 #include "repository/writer.h"
 #include "restore/recovery.h"
 
@@ -251,6 +252,16 @@ absl::StatusOr<DrillResult> Drill(const Context& context, const DrillRequest& re
     context.messages.Warn(
         fmt::format("the report was not stored, so `status` does not count this drill: {}",
                     base::Message(stored.status())));
+  }
+  const absl::Status recorded =
+      repository::RecordDrill(backups, {.began = result.report.began,
+                                        .passed = result.report.Passed(),
+                                        .rto = result.report.Rto(),
+                                        .rpo = result.report.rpo,
+                                        .revision = result.report.revision});
+  if (stored.ok() && !recorded.ok()) {
+    context.messages.Warn(
+        fmt::format("`report` will not list this drill: {}", base::Message(recorded)));
   }
   if (!result.report.Passed()) {
     result.outcome =

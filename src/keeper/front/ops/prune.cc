@@ -11,7 +11,7 @@
 #include "ops/backups.h"
 #include "ops/setup_records.h"
 #include "ops/status.h"
-#include "repository/audit_copies.h"
+#include "repository/dated_records.h"
 #include "repository/setup_records.h"
 #include "text/escape.h"
 #include "text/format.h"
@@ -44,7 +44,7 @@ absl::Status ExecutePruning(const Context& context, const Backups& backups,
   absl::Status tidied = left.status();
   if (left.ok()) {
     tidied = maintenance::CheckpointIfDue(*left);
-    tidied.Update(repository::ExpireAuditCopies(*left));
+    tidied.Update(repository::ExpireRecords(*left, context.env.clock.Wall()));
   }
   if (!tidied.ok())
     context.messages.Warn(fmt::format("the logs are not shortened: {}", base::Message(tidied)));

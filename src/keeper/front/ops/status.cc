@@ -10,6 +10,7 @@
 #include "base/time_text.h"
 #include "ops/command_target.h"
 #include "ops/point.h"
+#include "ops/retire.h"
 #include "ops/setup_records.h"
 
 namespace ops {
@@ -69,11 +70,12 @@ std::string CommandFor(const Context& context, const catalog::Risk& risk) {
   std::string line, comment;
   for (const catalog::Remedy remedy : risk.remedies) {
     if (!line.empty()) line += "; ";
-    // Only `recover` needs the identity, and runs on any machine.
-    const bool recovers = remedy == catalog::Remedy::kRecover;
-    line += changes::CommandLine(recovers ? TargetOf(context) : ConfiguredTargetOf(context),
+    // These run on any machine that has the kit.
+    const bool anywhere = remedy == catalog::Remedy::kRecover ||
+                          (remedy == catalog::Remedy::kRetire && !context.kit.empty());
+    line += changes::CommandLine(anywhere ? TargetOf(context) : ConfiguredTargetOf(context),
                                  catalog::WordsOf(remedy), "");
-    if (!recovers) comment = WhereToRun(context);
+    if (!anywhere) comment = WhereToRun(context);
   }
   return line + comment;
 }
@@ -140,6 +142,12 @@ nlohmann::json ToJson(const StatusResult& result) {
                         {"passed_over", result.passed_over},
                         {"mass_deletions", MassDeletionsJson(result.mass_deletions)},
                         {"retention", RetentionJson(result.retention_every, result.retention)}};
+  out["keepers"] = nlohmann::json::array();
+  for (const agent::KeeperState& keeper : summary.keepers) out["keepers"].push_back(ToJson(keeper));
+  if (verdict.drill.has_value()) {
+    out["last_drill"] = {{"began", base::Rfc3339(verdict.drill->began)},
+                         {"passed", verdict.drill->passed}};
+  }
   if (verdict.rpo.has_value()) {
     out["rpo_seconds"] = std::chrono::duration<double>(*verdict.rpo).count();
   }

@@ -1,6 +1,8 @@
 #include "service/audit_job.h"
 
+#include "agent/state_file.h"
 #include "base/log.h"
+#include "base/status.h"
 #include "repository/audit_copies.h"
 
 namespace service {
@@ -9,6 +11,17 @@ namespace {
 constexpr base::Duration kAuditLookEvery = std::chrono::seconds(10);
 constexpr base::Duration kAuditRetryAfter = std::chrono::minutes(5);
 constexpr base::Duration kAuditExpireEvery = std::chrono::hours(6);
+
+// By the time at which the clock was last known to be right: one that was set ahead makes
+// everything old.
+absl::Status ExpireOldRecords(const repository::Repository& backups,
+                              const std::atomic<bool>& stopping) {
+  const std::string path = agent::StatePath(backups.config().state_dir, backups.cluster().name);
+  ASSIGN_OR_RETURN(const agent::StateFile state, agent::LoadState(backups.env().files, path));
+  if (state.clock.ahead != base::Duration(0)) return absl::OkStatus();
+  ASSIGN_OR_RETURN(const repository::Repository loaded, backups.Read({.cancelled = &stopping}));
+  return repository::ExpireRecords(loaded, state.clock.looked);
+}
 
 }  // namespace
 
@@ -25,8 +38,7 @@ agent::Job AuditJob(repository::Environment env, const config::Config& config,
     const bool prunes = backups.cluster().retention.every > base::Duration(0);
     if (prunes && env.clock.Monotonic() >= expire_at) {
       expire_at = env.clock.Monotonic() + kAuditExpireEvery;
-      const auto loaded = backups.Read({.cancelled = &stopping});
-      status.Update(loaded.ok() ? repository::ExpireAuditCopies(*loaded) : loaded.status());
+      status.Update(ExpireOldRecords(backups, stopping));
     }
     if (!status.ok() && !failing && !stopping) {
       LOG_WARN("cannot update the copy of the audit log", {"cluster", backups.cluster().name},

@@ -1,5 +1,6 @@
 #include "service/dead_man_job.h"
 
+#include <algorithm>
 #include <nlohmann/json.hpp>
 #include <string>
 #include <utility>
@@ -52,11 +53,18 @@ absl::Status CallHeartbeatUrl(const agent::Context& context, const std::atomic<b
 }  // namespace
 
 agent::Job DeadManJob(agent::ClusterAgent& keeper, const std::atomic<bool>& stopping) {
-  return {.step = [&keeper, &stopping, last = absl::OkStatus()]() mutable {
-    if (!keeper.report().verdict.Protected()) return kAwaitProtectionEvery;
+  return {.step = [&keeper, &stopping, last = absl::OkStatus(), worked = false]() mutable {
+    const auto is_own = [](const catalog::Risk& risk) {
+      return risk.kind == catalog::RiskKind::kHeartbeatFails;
+    };
+    if (!std::ranges::all_of(keeper.report().verdict.risks, is_own)) return kAwaitProtectionEvery;
     const agent::Context& context = keeper.context();
     const base::Duration began = context.env.clock.Monotonic();
     const absl::Status called = CallHeartbeatUrl(context, stopping);
+    // A receiver tolerates one missed call. One that never got a call may never raise an alarm.
+    const bool is_risk = !std::exchange(worked, called.ok()) && !called.ok();
+    keeper.SetHeartbeatProblem(
+        is_risk ? "the heartbeat URL cannot be called: " + std::string(base::Message(called)) : "");
     if (std::exchange(last, called) != called && !stopping) {
       if (called.ok()) {
         LOG_INFO("the heartbeat URL responds again", {"cluster", context.cluster.name});

@@ -1,5 +1,6 @@
 // Calls a cluster's heartbeat URL every 45 s while the cluster is protected, so that a receiver
-// outside the cluster notices when it is not, or when the keeper has died.
+// outside the cluster notices when it is not, or when the keeper has died. Calls that fail are a
+// risk: nobody might be told.
 #pragma once
 
 #include <atomic>

@@ -29,6 +29,7 @@
 #include "service/index_job.h"
 #include "service/recovery_job.h"
 #include "service/setup_job.h"
+#include "service/verdict_jobs.h"
 
 namespace service {
 namespace {
@@ -136,6 +137,7 @@ absl::Status Run(repository::Environment env, const config::Config& config, Opti
     }
     (*created)->AddJob(RecoveryJob(env, config, cluster));
     (*created)->AddJob(SetupJob(env, config, cluster, stopping));
+    RETURN_IF_ERROR(ops::WithExit(ops::kKey, AddVerdictJobs(**created, stopping)));
     if (cluster.heartbeat_url.given()) (*created)->AddJob(DeadManJob(**created, stopping));
     agents.push_back(*std::move(created));
   }

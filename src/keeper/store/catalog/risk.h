@@ -7,6 +7,7 @@
 
 namespace catalog {
 
+// Each has a row in risk.cc. kDaemonProblem is the last.
 enum class RiskKind {
   kAlarm,
   kMembersDisagree,
@@ -38,8 +39,17 @@ enum class RiskKind {
   kDrillOverdue,
   kUntested,
   kVerificationOverdue,
+  kKeeperSilent,
+  kHeartbeatFails,
   kDaemonProblem,
 };
+
+// As recorded verdicts and reports have it, such as "quorum_lost". It never changes.
+std::string_view NameOf(RiskKind kind);
+// A name that only a later release knows is a problem of that daemon.
+RiskKind RiskKindNamed(std::string_view name);
+// One sentence without flags, paths or ids.
+std::string_view TitleOf(RiskKind kind);
 
 // A command of engram-keeper.
 enum class Remedy {
@@ -51,6 +61,8 @@ enum class Remedy {
   kDrill,
   kRecover,
   kRepair,
+  kRetire,
+  kStatus,
   kTakeBundle,
   kVerify
 };

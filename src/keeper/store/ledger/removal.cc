@@ -48,8 +48,12 @@ struct Covers {
   bool operator()(const evidence::NeverRecorded& e) const {
     return std::ranges::count(e.known.inventory.objects, DataName(), &catalog::Object::name) == 0;
   }
-  bool operator()(const evidence::AuditCopy& e) const {
-    if (name.find(kAuditFolderEnding) == std::string::npos) return false;
+  bool operator()(const evidence::DatedRecord& e) const {
+    const auto is_in = [&](std::string_view folder) {
+      return name.find(folder) != std::string::npos;
+    };
+    if (!is_in(kAuditFolderEnding) && !is_in(kVerdictsFolderEnding) && !is_in(kDrillsFolderEnding))
+      return false;
     const size_t file = name.rfind('/') + 1;
     return (e.read_back != name && e.read_back.starts_with(name.substr(0, file))) ||
            name.substr(file) < e.kept_from;

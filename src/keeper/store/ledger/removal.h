@@ -18,6 +18,9 @@ namespace ledger {
 // Copies of the audit log lie in "<cluster>=audit/": beside the cluster's folder, in which `verify`
 // would report what no log records. No cluster's name has a '='.
 inline constexpr std::string_view kAuditFolderEnding = "=audit/";
+// So do the keepers' verdicts and the results of drills.
+inline constexpr std::string_view kVerdictsFolderEnding = "=verdicts/";
+inline constexpr std::string_view kDrillsFolderEnding = "=drills/";
 
 namespace evidence {
 
@@ -52,9 +55,9 @@ struct Rewritten {
 struct NeverRecorded {
   const Catalog& known;
 };
-// A copy of the audit log. A longer one of the same writer was read back from the same store, or
-// its last entry is from before the oldest snapshot.
-struct AuditCopy {
+// A record in one of the three folders above, whose name begins with a time. A longer one of the
+// same writer was read back from the same store, or it has expired.
+struct DatedRecord {
   std::string_view read_back;
   std::string_view kept_from;  // as base::CompactUtc writes it
 };
@@ -63,7 +66,7 @@ struct AuditCopy {
 
 using Evidence = std::variant<evidence::Expired, evidence::Moved, evidence::InOtherChunks,
                               evidence::Checkpointed, evidence::Rewritten, evidence::NeverRecorded,
-                              evidence::AuditCopy>;
+                              evidence::DatedRecord>;
 
 // Internal, with nothing deleted, where the evidence does not cover the name.
 absl::Status Remove(stores::Store& store, const std::string& name, const Evidence& evidence,

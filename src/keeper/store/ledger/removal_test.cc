@@ -120,12 +120,12 @@ TEST_F(RemovalTest, WhatTheCatalogListsWasRecorded) {
 
 TEST_F(RemovalTest, AnAuditCopyGoesForAnotherOfItsWriterOrByAge) {
   const std::string name = "prod=audit/a/2026";
-  EXPECT_TRUE(Removes(name, evidence::AuditCopy{.read_back = "prod=audit/a/2027"}));
-  EXPECT_FALSE(Removes(name, evidence::AuditCopy{.read_back = "prod=audit/ab/2027"}));
-  EXPECT_FALSE(Removes(name, evidence::AuditCopy{.read_back = name}));
-  EXPECT_TRUE(Removes(name, evidence::AuditCopy{.kept_from = "2027"}));
-  EXPECT_FALSE(Removes(name, evidence::AuditCopy{.kept_from = "2026"}));
-  EXPECT_FALSE(Removes("prod/a/2026", evidence::AuditCopy{"prod/a/2027", "2027"}));
+  EXPECT_TRUE(Removes(name, evidence::DatedRecord{.read_back = "prod=audit/a/2027"}));
+  EXPECT_FALSE(Removes(name, evidence::DatedRecord{.read_back = "prod=audit/ab/2027"}));
+  EXPECT_FALSE(Removes(name, evidence::DatedRecord{.read_back = name}));
+  EXPECT_TRUE(Removes(name, evidence::DatedRecord{.kept_from = "2027"}));
+  EXPECT_FALSE(Removes(name, evidence::DatedRecord{.kept_from = "2026"}));
+  EXPECT_FALSE(Removes("prod/a/2026", evidence::DatedRecord{"prod/a/2027", "2027"}));
 }
 
 TEST_F(RemovalTest, RewritingPutsTheRightBytesWithTheCredentialsThatWrite) {

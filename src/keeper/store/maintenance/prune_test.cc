@@ -183,8 +183,8 @@ TEST_F(PruneTest, NothingIsRemovedWithEvidenceThatDoesNotCoverIt) {
   EXPECT_TRUE(refused(objects[1].name, evidence::NeverRecorded{repository.catalog()}));
   EXPECT_TRUE(refused(chunk, evidence::Checkpointed{repository.catalog()}));
   EXPECT_TRUE(refused(chunk, evidence::InOtherChunks{{}}));
-  EXPECT_TRUE(refused(chunk, evidence::AuditCopy{.kept_from = "9"}));
-  EXPECT_TRUE(refused("prod=audit/a/2026", evidence::AuditCopy{"prod=audit/b/2027", "2025"}));
+  EXPECT_TRUE(refused(chunk, evidence::DatedRecord{.kept_from = "9"}));
+  EXPECT_TRUE(refused("prod=audit/a/2026", evidence::DatedRecord{"prod=audit/b/2027", "2025"}));
   EXPECT_EQ(Objects(), before);
 }
 

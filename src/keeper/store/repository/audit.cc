@@ -56,6 +56,8 @@ absl::Status Lock(base::File& file) {
 
 }  // namespace
 
+std::string OutcomeOf(int exit_status) { return fmt::format("exit status {}", exit_status); }
+
 std::string SudoText() {
   constexpr size_t kNameBytesMax = 256;
   const char* const name = std::getenv("SUDO_USER");
@@ -64,7 +66,7 @@ std::string SudoText() {
 }
 
 absl::Status Audit(Environment env, const config::Config& config, const std::string& command,
-                   const std::string& outcome, const std::string& restored) {
+                   const std::string& outcome, const Restored& restored) {
   RETURN_IF_ERROR(base::MakeDirectoriesDurably(env.files, config.state_dir, 0700));
   const std::string path = PathOf(config);
   const bool is_new = !base::Exists(env.files, path);
@@ -86,7 +88,7 @@ absl::Status Audit(Environment env, const config::Config& config, const std::str
                {"command", command},
                {"outcome", outcome},
                {"previous", previous}};
-  if (!restored.empty()) line["restored"] = restored;
+  PutRestored(restored, &line);
   RETURN_IF_ERROR(
       file->WriteAt(whole, line.dump(-1, ' ', true, json::error_handler_t::replace) + "\n"));
   return file->Sync();
@@ -139,6 +141,12 @@ std::string TextField(const json& fields, const char* name) {
   return found != fields.end() && found->is_string() ? found->get<std::string>() : "";
 }
 
+void PutRestored(const Restored& restored, json* fields) {
+  if (restored.what.empty()) return;
+  fields->update(
+      {{"restored", restored.what}, {"cluster", restored.cluster}, {"action", restored.action}});
+}
+
 std::optional<AuditEntry> AuditEntryOf(const json& fields) {
   const std::optional<base::Duration> at = base::ParseRfc3339(TextField(fields, "at"));
   if (!at.has_value()) return std::nullopt;
@@ -146,7 +154,9 @@ std::optional<AuditEntry> AuditEntryOf(const json& fields) {
                     .who = TextField(fields, "who"),
                     .command = TextField(fields, "command"),
                     .outcome = TextField(fields, "outcome"),
-                    .restored = TextField(fields, "restored")};
+                    .restored = {.what = TextField(fields, "restored"),
+                                 .cluster = TextField(fields, "cluster"),
+                                 .action = TextField(fields, "action")}};
 }
 
 }  // namespace repository

@@ -17,18 +17,28 @@
 
 namespace repository {
 
+// What a command has restored.
+struct Restored {
+  std::string what;  // for people: the revision; empty: nothing was restored
+  std::string cluster;
+  std::string action;  // the command's name: restore, apply, undelete or recover
+};
+
 struct AuditEntry {
   base::Duration at{0};
-  std::string who;       // the user's name and number, and who ran sudo
-  std::string command;   // as it was asked for; secrets are never part of a command line
-  std::string outcome;   // empty: asked for; else how it ended
-  std::string restored;  // for people: the revision; empty: nothing was restored
-  std::string sha256;    // of its line in the state directory
+  std::string who;      // the user's name and number, and who ran sudo
+  std::string command;  // as it was asked for; secrets are never part of a command line
+  std::string outcome;  // empty: asked for; else how it ended
+  Restored restored;
+  std::string sha256;  // of its line in the state directory
 };
+
+// The `outcome` of a command that ended so.
+std::string OutcomeOf(int exit_status);
 
 // Durable on return.
 absl::Status Audit(Environment env, const config::Config& config, const std::string& command,
-                   const std::string& outcome, const std::string& restored = "");
+                   const std::string& outcome, const Restored& restored = {});
 
 // ", sudo by NAME" if the environment names the user behind sudo; else empty.
 std::string SudoText();
@@ -49,6 +59,7 @@ uint64_t AuditLogBytes(Environment env, const config::Config& config);
 // For the log and its copies. A line that is no JSON object has no fields.
 nlohmann::json ParseFlatJson(std::string_view line);
 std::string TextField(const nlohmann::json& fields, const char* name);
+void PutRestored(const Restored& restored, nlohmann::json* fields);
 std::optional<AuditEntry> AuditEntryOf(const nlohmann::json& fields);
 
 }  // namespace repository

@@ -9,7 +9,6 @@
 #include <set>
 #include <span>
 
-#include "base/base64.h"
 #include "base/sha256.h"
 #include "base/status.h"
 #include "base/time_text.h"
@@ -18,14 +17,12 @@
 #include "ledger/removal.h"
 #include "ledger/signed.h"
 #include "stores/content.h"
-#include "vault/seal.h"
 
 namespace repository {
 namespace {
 
 // A copy that is not full is replaced whenever an entry is added, so it must stay small.
 constexpr size_t kEntriesPerCopy = 100;
-constexpr size_t kAuditCopyBytesMax = size_t{64} << 20;
 constexpr std::string_view kAuditKind = "audit";
 
 std::string AuditFolder(const Repository& repository) {
@@ -66,21 +63,6 @@ absl::StatusOr<std::vector<AuditCopyName>> ListAuditCopies(const Repository& rep
   return names;
 }
 
-// Where deleting is refused, the copies stay, like everything else in that store.
-absl::Status DeleteAuditCopies(const Repository& repository, const std::string& store,
-                               const std::vector<AuditCopyName>& names,
-                               const ledger::evidence::AuditCopy& why) {
-  if (names.empty()) return absl::OkStatus();
-  ASSIGN_OR_RETURN(const auto deleting, repository.ForDeleting(store));
-  for (const AuditCopyName& name : names) {
-    const absl::Status deleted = ledger::Remove(*deleting, AuditFolder(repository) + name.Text(),
-                                                why, repository.Deadlines()());
-    if (absl::IsPermissionDenied(deleted)) break;
-    RETURN_IF_ERROR(deleted);
-  }
-  return absl::OkStatus();
-}
-
 class AuditCopier {
  public:
   AuditCopier(const Repository& repository, const AuditLog& log, const WriterKeys& keys,
@@ -102,8 +84,10 @@ class AuditCopier {
       const absl::Status put = Put(*store.store, longer, entries);
       if (absl::IsAlreadyExists(put)) continue;  // by another process, which does the rest
       RETURN_IF_ERROR(put);
-      RETURN_IF_ERROR(DeleteAuditCopies(repository_, store.name, Replaced(others, entries),
-                                        {.read_back = longer}));
+      std::vector<std::string> shorter;
+      for (const AuditCopyName& one : Replaced(others, entries))
+        shorter.push_back(AuditFolder(repository_) + one.Text());
+      RETURN_IF_ERROR(DeleteRecords(repository_, store.name, shorter, {.read_back = longer}));
     }
     return absl::OkStatus();
   }
@@ -148,10 +132,7 @@ class AuditCopier {
   absl::Status Put(stores::Store& store, const std::string& name,
                    std::span<const AuditEntry> entries) const {
     const std::string host = HostName();
-    std::string sealed;
-    vault::StringSink to_sealed(&sealed, kAuditCopyBytesMax / 2);
-    ASSIGN_OR_RETURN(const auto sink,
-                     vault::SealingSink::Open(keys_.seal, repository_.env().random, to_sealed));
+    std::string lines;
     for (const AuditEntry& entry : entries) {
       // Earlier releases recorded a pasted private key.
       const bool secret = config::HoldsPrivateKey(entry.command);
@@ -160,14 +141,13 @@ class AuditCopier {
                              {"who", entry.who},
                              {"command", secret ? "REDACTED" : entry.command},
                              {"outcome", entry.outcome}};
-      if (!entry.restored.empty()) line["restored"] = entry.restored;
-      RETURN_IF_ERROR(
-          sink->Write(line.dump(-1, ' ', true, nlohmann::json::error_handler_t::replace) + "\n"));
+      PutRestored(entry.restored, &line);
+      lines += line.dump(-1, ' ', true, nlohmann::json::error_handler_t::replace) + "\n";
     }
-    RETURN_IF_ERROR(sink->Finish());
+    ASSIGN_OR_RETURN(const std::string sealed,
+                     SealText(lines, keys_.seal, repository_.env().random));
     const std::string bytes = ledger::SignJson(
-        kAuditKind, name,
-        {{"encrypted", !keys_.seal.recipients.empty()}, {"entries", base::EncodeBase64(sealed)}},
+        kAuditKind, name, {{"encrypted", !keys_.seal.recipients.empty()}, {"entries", sealed}},
         keys_.signing);
     RETURN_IF_ERROR(store.Put(name, stores::BytesContent(bytes), repository_.Deadlines()()));
     return stores::VerifyObject(store, name, bytes.size(), base::Sha256(bytes),
@@ -180,29 +160,37 @@ class AuditCopier {
   const std::string writer_;
 };
 
-// Returns the lines of a copy.
-absl::StatusOr<std::string> OpenAuditCopy(const std::string& name, std::string_view bytes,
-                                          const ReaderKeys& keys, bool trust_any_signer) {
-  ledger::Trusted trusted = keys.trusted;
-  const std::optional<vault::VerifyingKey> named = ledger::KeyNamedBy(bytes);
-  if (trust_any_signer && named.has_value() && std::ranges::count(keys.revoked, *named) == 0) {
-    trusted.push_back(*named);
+// Of the names below the audit folder, those that may have an entry of the period.
+std::vector<std::string> AuditCopiesOf(const std::vector<std::string>& names,
+                                       const AuditWanted& wanted) {
+  const std::string since = base::CompactUtc(wanted.since);
+  std::vector<std::string> chosen;
+  for (const std::string& text : names) {
+    const std::optional<AuditCopyName> name = AuditCopyName::Parse(text);
+    if (name.has_value() && name->time >= since) chosen.push_back(text);
   }
-  ASSIGN_OR_RETURN(const std::string_view line,
-                   ledger::SignedLine(kAuditKind, name, bytes, trusted));
-  const nlohmann::json copy = ParseFlatJson(line);
-  const std::optional<std::string> sealed = base::DecodeBase64(TextField(copy, "entries"));
-  if (!sealed.has_value() || !copy.contains("encrypted"))
-    return absl::DataLossError("it is malformed");
+  return chosen;
+}
 
-  vault::StringSource from(*sealed);
-  ASSIGN_OR_RETURN(
-      const auto source,
-      vault::OpeningSource::Open({.encrypted = copy["encrypted"] != false}, keys.identities, from));
-  std::string lines;
-  vault::StringSink to_lines(&lines, kAuditCopyBytesMax);
-  RETURN_IF_ERROR(vault::Copy(*source, to_lines).status());
-  return lines;
+absl::StatusOr<std::vector<StoredAuditEntry>> OpenAuditCopy(const Record& record,
+                                                            const ReaderKeys& keys,
+                                                            const AuditWanted& wanted) {
+  const nlohmann::json copy = ParseFlatJson(record.line);
+  if (!copy.contains("encrypted")) return absl::DataLossError("it is malformed");
+  ASSIGN_OR_RETURN(const std::string lines,
+                   OpenText(TextField(copy, "entries"), copy["encrypted"] != false, keys));
+  std::vector<StoredAuditEntry> entries;
+  std::string_view rest = lines;
+  while (const std::optional<std::string_view> line = ledger::TakeLine(&rest)) {
+    // A year of retention's entries need not be parsed.
+    if (wanted.only_restores && line->find("\"restored\":") == std::string_view::npos) continue;
+    const nlohmann::json fields = ParseFlatJson(*line);
+    const std::optional<AuditEntry> entry = AuditEntryOf(fields);
+    if (!entry.has_value()) return absl::DataLossError("an entry is malformed");
+    entries.push_back(
+        {.writer = record.name.substr(0, 16), .host = TextField(fields, "host"), .entry = *entry});
+  }
+  return entries;
 }
 
 }  // namespace
@@ -221,69 +209,31 @@ absl::Status CopyAudit(const Repository& repository) {
   return failure;
 }
 
-absl::Status ExpireAuditCopies(const Repository& loaded) {
-  // A log that cannot be read may record an older snapshot.
-  const ledger::Catalog& known = loaded.catalog();
-  if (!known.findings.empty() || !known.unreadable.empty()) return absl::OkStatus();
-  std::optional<catalog::Time> oldest;
-  for (const catalog::Object& object : known.inventory.objects) {
-    if (object.kind != catalog::Kind::kFull || object.pruned) continue;
-    oldest = std::min(oldest.value_or(loaded.env().clock.Wall()), object.first_seen.from);
-  }
-  if (!oldest.has_value()) return absl::OkStatus();
-
-  const std::string kept_from = base::CompactUtc(*oldest);
-  const auto expire = [&](const OpenedStore& store) -> absl::Status {
-    ASSIGN_OR_RETURN(std::vector<AuditCopyName> names, ListAuditCopies(loaded, store, ""));
-    std::erase_if(names, [&](const AuditCopyName& name) { return name.time >= kept_from; });
-    return DeleteAuditCopies(loaded, store.name, names, {.kept_from = kept_from});
-  };
-  absl::Status failure;
-  for (const OpenedStore& store : loaded.stores()) {
-    failure.Update(base::Annotate(expire(store), "store " + store.name));
-  }
-  return failure;
-}
-
-absl::StatusOr<StoredAudit> ReadAuditCopies(const Repository& repository, bool trust_any_signer) {
-  ASSIGN_OR_RETURN(const ReaderKeys keys, LoadReaderKeys(repository.env(), repository.config()));
-  StoredAudit audit;
-  std::set<std::string> seen;
-  const auto read = [&](stores::Store& store, const AuditCopyName& copy) -> absl::Status {
-    const std::string name = AuditFolder(repository) + copy.Text();
-    ASSIGN_OR_RETURN(const std::string bytes,
-                     stores::GetBytes(store, name, kAuditCopyBytesMax, repository.Deadlines()()));
-    ASSIGN_OR_RETURN(const std::string lines, OpenAuditCopy(name, bytes, keys, trust_any_signer));
-    std::string_view rest = lines;
-    while (const std::optional<std::string_view> line = ledger::TakeLine(&rest)) {
-      const nlohmann::json fields = ParseFlatJson(*line);
-      const std::optional<AuditEntry> entry = AuditEntryOf(fields);
-      if (!entry.has_value()) return absl::DataLossError("an entry is malformed");
-      if (!seen.insert(fmt::format("{} {} {} {}", copy.writer, entry->at.count(), entry->command,
-                                   entry->outcome))
-               .second)
-        continue;
-      audit.entries.push_back(
-          {.writer = copy.writer, .host = TextField(fields, "host"), .entry = *entry});
-    }
-    return absl::OkStatus();
-  };
-
+StoredAudit ReadAuditCopies(const RecordSource& source, const AuditWanted& wanted) {
   // By what a copy holds: any store and any keys will do.
   std::map<std::string, absl::Status> outcomes;
-  for (const OpenedStore& store : repository.Connect()) {
-    const auto names = ListAuditCopies(repository, store, "");
-    if (!names.ok()) {
-      audit.failures.push_back(base::MakeStatus(absl::StatusCode::kUnavailable, "store {}: {}",
-                                                store.name, base::Message(names.status())));
-      continue;
-    }
-    for (const AuditCopyName& name : *names) {
-      const auto [outcome, is_new] = outcomes.try_emplace(name.writer + name.line);
-      if (!is_new && outcome->second.ok()) continue;
-      outcome->second = base::Annotate(
-          read(*store.store, name),
-          fmt::format("{}{} in store {}", AuditFolder(repository), name.Text(), store.name));
+  const auto outcome_of = [&](const std::string& name) -> absl::Status& {
+    return outcomes.try_emplace(name.substr(0, name.rfind('-')), absl::UnknownError("not read"))
+        .first->second;
+  };
+  const Records records = ReadRecords(
+      source, ledger::kAuditFolderEnding, kAuditKind,
+      [&](const std::vector<std::string>& names) { return AuditCopiesOf(names, wanted); });
+  for (const auto& [name, why] : records.unread) outcome_of(name) = why;
+
+  StoredAudit audit{.failures = records.unlisted};
+  std::set<std::string> seen;
+  for (const Record& record : records.read) {
+    absl::Status& outcome = outcome_of(record.name);
+    if (outcome.ok()) continue;
+    auto entries = OpenAuditCopy(record, source.keys, wanted);
+    outcome = base::Annotate(entries.status(), record.where);
+    if (!entries.ok()) continue;
+    for (StoredAuditEntry& stored : *entries) {
+      const AuditEntry& entry = stored.entry;
+      const std::string identity =
+          fmt::format("{} {} {} {}", stored.writer, entry.at.count(), entry.command, entry.outcome);
+      if (seen.insert(identity).second) audit.entries.push_back(std::move(stored));
     }
   }
   for (const auto& [copy, outcome] : outcomes) {

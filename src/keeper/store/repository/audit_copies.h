@@ -7,8 +7,8 @@
 #include <vector>
 
 #include "absl/status/status.h"
-#include "absl/status/statusor.h"
 #include "repository/audit.h"
+#include "repository/dated_records.h"
 #include "repository/repository.h"
 
 namespace repository {
@@ -16,10 +16,6 @@ namespace repository {
 // Stores the entries that a store lacks, and deletes the copies that those replace. Each store is
 // tried; the error is that of the first that failed.
 absl::Status CopyAudit(const Repository& repository);
-
-// Deletes the copies, of any writer, whose entries are all older than the oldest snapshot in the
-// loaded catalog. Without a snapshot, or with a finding, it deletes nothing.
-absl::Status ExpireAuditCopies(const Repository& loaded);
 
 struct StoredAuditEntry {
   std::string writer;
@@ -31,6 +27,10 @@ struct StoredAudit {
   // For each store that cannot be listed, and each copy that no store has readable.
   std::vector<absl::Status> failures;
 };
-absl::StatusOr<StoredAudit> ReadAuditCopies(const Repository& repository, bool trust_any_signer);
+struct AuditWanted {
+  catalog::Time since{0};  // some earlier entries may come too
+  bool only_restores = false;
+};
+StoredAudit ReadAuditCopies(const RecordSource& source, const AuditWanted& wanted = {});
 
 }  // namespace repository

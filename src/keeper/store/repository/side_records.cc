@@ -9,6 +9,7 @@
 #include "ledger/log_reader.h"
 #include "ledger/removal.h"
 #include "ledger/signed.h"
+#include "repository/dated_records.h"
 #include "repository/setup_records.h"
 
 namespace repository {
@@ -27,6 +28,8 @@ std::map<std::string, SideRecord> ListSideRecords(const Repository& backups,
                                                   std::vector<BadCopy>* failed) {
   constexpr std::pair<std::string_view, std::string_view> kKindOfFolder[] = {
       {ledger::kAuditFolderEnding, "audit"},
+      {ledger::kDrillsFolderEnding, "drill"},
+      {ledger::kVerdictsFolderEnding, "verdicts"},
       {"=ended/", "ended"},
       {"=recoveries/", "recovery"},
       {"=setup/", "setup"}};
@@ -100,10 +103,18 @@ uint64_t CopySideRecords(const Repository& backups,
 std::vector<BadCopy> CheckSideRecords(const Repository& backups,
                                       const std::vector<ledger::ReadableStore>& stores) {
   std::vector<BadCopy> bad;
-  for (const auto& [name, record] : ListSideRecords(backups, stores, &bad)) {
-    for (const ledger::ReadableStore* holder : record.holders) {
-      const absl::Status read = ReadSideRecord(backups, *holder, name, record.kind).status();
-      if (!read.ok() && !absl::IsNotFound(read)) bad.push_back({name, holder->name, read});
+  const std::map<std::string, SideRecord> records = ListSideRecords(backups, stores, &bad);
+  for (const ledger::ReadableStore& store : stores) {
+    std::vector<BadCopy> copies;
+    for (const auto& [name, record] : records) {
+      if (std::ranges::count(record.holders, &store) > 0) copies.push_back({name, store.name, {}});
+    }
+    ForEachRecord(*store.store, copies.size(), [&](size_t i) {
+      const std::string& name = copies[i].name;
+      copies[i].why = ReadSideRecord(backups, store, name, records.at(name).kind).status();
+    });
+    for (BadCopy& copy : copies) {
+      if (!copy.why.ok() && !absl::IsNotFound(copy.why)) bad.push_back(std::move(copy));
     }
   }
   return bad;

@@ -1,5 +1,6 @@
 // Copies and checks the signed objects that lie beside a cluster's folder, which no log records:
-// audit entries, recovery reports, ends of timelines and the retention. Blocking; any thread.
+// audit entries, verdicts, results of drills, recovery reports, ends of timelines and the
+// retention. Blocking; any thread.
 #pragma once
 
 #include <cstdint>

@@ -45,11 +45,21 @@ function dayStrip(days) {
     h('.row.spread.small.muted', 'Last 30 days', h('.legend', present.map(([state, text]) => swatch(state, text)))));
 }
 
+const KEEPER_STATES = {protected: STATES.protected, 'at risk': STATES.risk, stopped: ['plain', 'Stopped'], silent: ['bad', '! Silent']};
+
+function keeperList(overview) {
+  const {keepers = []} = overview.status;
+  const running = keepers.filter((keeper) => keeper.state === 'protected' || keeper.state === 'at risk');
+  return keepers.length > 0 && h('.row.small', {role: 'group', 'aria-label': 'Keepers'}, h('span.muted', `Keepers: ${running.length} of ${keepers.length}`),
+    keepers.map((keeper) => h('span', {title: [`Last heard ${agoText(parseTime(keeper.at), parseTime(overview.now))}`, ...keeper.risks].join('\n')},
+      `${keeper.host || keeper.id} `, badge(...KEEPER_STATES[keeper.state]))));
+}
+
 function cardContent(cluster, {overview, error}) {
   return [
     h('.row.spread', h('.row', h('h2', h('a', {href: link(cluster)}, cluster)), badge(...STATES[stateOf(overview)])),
       h('.row.small', h('a', {href: link(cluster)}, 'Overview'), h('a', {href: link(cluster, 'changes')}, 'Changes'))),
-    error ? notice('bad', h('p', sentence(error.message))) : [alarmsAndRisks(cluster, overview), overviewFacts(overview), overview.days.length > 0 && dayStrip(overview.days)],
+    error ? notice('bad', h('p', sentence(error.message))) : [alarmsAndRisks(cluster, overview), overviewFacts(overview), keeperList(overview), overview.days.length > 0 && dayStrip(overview.days)],
   ];
 }
 

@@ -1,0 +1,206 @@
+#include "report/report.h"
+
+#include <fmt/format.h>
+
+#include <algorithm>
+#include <chrono>
+#include <map>
+#include <nlohmann/json.hpp>
+#include <set>
+#include <utility>
+
+#include "base/status.h"
+#include "base/time_text.h"
+#include "config/units.h"
+#include "ops/each_cluster.h"
+#include "repository/audit_copies.h"
+#include "text/format.h"
+#include "text/times.h"
+
+namespace report {
+namespace {
+
+constexpr base::Duration kPeriodMax = std::chrono::days(3653);
+// A command's audit entry follows the end of its recovery within so long.
+constexpr base::Duration kAuditedWithin = std::chrono::minutes(10);
+
+bool IsIn(const Period& period, catalog::Time at) { return period.from <= at && at < period.to; }
+
+absl::StatusOr<catalog::Time> ParseBound(std::string_view flag, const std::string& typed,
+                                         catalog::Time now) {
+  if (const auto ago = config::ParseDuration(typed)) return now - *ago;
+  const auto time = text::ParseLocalTime(typed, now);
+  if (!time.ok()) return ops::WithExit(ops::kUsage, base::Annotate(time.status(), flag));
+  return *time;
+}
+
+std::vector<repository::RecordedDrill> DrillsIn(const repository::RecordSource& source,
+                                                const Period& period,
+                                                const repository::KeeperRecords& verdicts,
+                                                std::vector<absl::Status>* problems) {
+  std::vector<repository::RecordedDrill> drills =
+      repository::ReadDrills(source, period.from, period.to, problems);
+  std::vector<repository::FailedDrill> failed;
+  for (const repository::KeeperRecord& keeper : verdicts.keepers) {
+    for (const repository::Diary& diary : keeper.diaries)
+      failed.insert(failed.end(), diary.failed_drills.begin(), diary.failed_drills.end());
+  }
+  // A daemon dates a drill by its process, and so a little earlier than the drill's own record.
+  for (const repository::FailedDrill& drill : failed) {
+    const Period ran{drill.began - std::chrono::seconds(1),
+                     drill.began + drill.took + std::chrono::seconds(1)};
+    const auto is_it = [&](const repository::RecordedDrill& one) {
+      return !one.passed && IsIn(ran, one.began);
+    };
+    if (std::ranges::none_of(drills, is_it))
+      drills.push_back({.began = drill.began, .rto = drill.took});
+  }
+  std::erase_if(drills, [&](const auto& drill) { return !IsIn(period, drill.began); });
+  std::ranges::stable_sort(drills, {}, &repository::RecordedDrill::began);
+  return drills;
+}
+
+std::optional<base::Duration> SecondsField(const nlohmann::json& fields, const char* name) {
+  const auto found = fields.find(name);
+  if (found == fields.end() || !found->is_number()) return std::nullopt;
+  const double seconds = std::clamp(found->get<double>(), 0.0, 1e9);
+  return std::chrono::round<base::Duration>(std::chrono::duration<double>(seconds));
+}
+
+// None for the report of a check, which changed nothing.
+std::optional<Restoration> RecoveryOf(const nlohmann::json& fields, catalog::Time began) {
+  using repository::TextField;
+  if (TextField(fields, "action") == "check") return std::nullopt;
+  const auto is = [&](const char* name, const nlohmann::json& value) {
+    return fields.contains(name) && fields[name] == value;
+  };
+  Restoration recovery{.at = began,
+                       .action = "recover",
+                       .who = TextField(fields, "by"),
+                       .what = "members repaired",
+                       .succeeded = is("passed", true),
+                       .rto = SecondsField(fields, "rto_seconds"),
+                       .rpo = SecondsField(fields, "rpo_seconds"),
+                       .loss = TextField(fields, "lost")};
+  if (fields.contains("revision") && fields["revision"].is_number_integer()) {
+    recovery.what = fmt::format("revision {} of {}", fields["revision"].get<int64_t>(),
+                                TextField(fields, "source"));
+  }
+  // `rpo_seconds` includes the outage, in which nothing was written.
+  if (is("revisions_lost", 0)) {
+    recovery.rpo.reset();
+    recovery.loss = is("loss_exact", true) ? "no loss" : "no known loss";
+  } else if (!recovery.rpo.has_value() && recovery.loss.empty()) {
+    recovery.loss = "no loss";
+  }
+  return recovery;
+}
+
+std::vector<Restoration> RecoveriesIn(const repository::RecordSource& source, const Period& period,
+                                      std::vector<absl::Status>* problems) {
+  const repository::Records records =
+      repository::ReadRecords(source, "=recoveries/", "recovery", period.from, period.to);
+  problems->insert(problems->end(), records.unlisted.begin(), records.unlisted.end());
+  for (const auto& [name, why] : records.unread) problems->push_back(why);
+  // A recovery that is run again replaces its report, and a store may have missed that.
+  std::map<std::string, Restoration> by_name;
+  for (const repository::Record& record : records.read) {
+    const nlohmann::json fields = repository::ParseFlatJson(record.line);
+    const auto began = base::ParseRfc3339(repository::TextField(fields, "began"));
+    if (!began.has_value()) {
+      problems->push_back(absl::DataLossError(record.where + ": it is no report of a recovery"));
+    } else if (const auto recovery = RecoveryOf(fields, *began)) {
+      Restoration& kept = by_name.try_emplace(record.name, *recovery).first->second;
+      if (kept.rto < recovery->rto) kept = *recovery;
+    }
+  }
+  std::vector<Restoration> recoveries;
+  for (auto& [name, recovery] : by_name) recoveries.push_back(std::move(recovery));
+  return recoveries;
+}
+
+std::vector<Restoration> RestorationsIn(const repository::RecordSource& source,
+                                        const Period& period, std::vector<absl::Status>* problems) {
+  std::vector<Restoration> all = RecoveriesIn(source, period, problems);
+  const repository::StoredAudit audit =
+      repository::ReadAuditCopies(source, {.since = period.from, .only_restores = true});
+  problems->insert(problems->end(), audit.failures.begin(), audit.failures.end());
+  for (const repository::StoredAuditEntry& stored : audit.entries) {
+    const repository::AuditEntry& entry = stored.entry;
+    // A host's audit log covers all its clusters, and lies in the stores of each.
+    if (entry.restored.cluster != source.cluster) continue;
+    const auto is_its_report = [&](const Restoration& one) {
+      return one.rto.has_value() && IsIn({one.at, one.at + *one.rto + kAuditedWithin}, entry.at);
+    };
+    if (entry.restored.action == "recover" && std::ranges::any_of(all, is_its_report)) continue;
+    all.push_back({.at = entry.at,
+                   .action = entry.restored.action,
+                   .who = fmt::format("{} on {}", entry.who, stored.host),
+                   .what = entry.restored.what,
+                   .command = entry.command,
+                   .succeeded = entry.outcome == repository::OutcomeOf(0)});
+  }
+  std::erase_if(all, [&](const Restoration& one) { return !IsIn(period, one.at); });
+  std::ranges::stable_sort(all, {}, &Restoration::at);
+  return all;
+}
+
+ClusterReport ReportOf(const ops::Context& context, const Period& period) {
+  ClusterReport out{.cluster = context.cluster.name};
+  auto source = repository::OpenRecords(
+      repository::Repository::Of(context.env, context.config, context.cluster),
+      context.trust_any_signer);
+  if (!source.ok()) {
+    out.problems.push_back(ops::WithExit(ops::kKey, source.status()));
+    out.protection = ProtectionIn(period, {});
+    return out;
+  }
+  const repository::KeeperRecords verdicts =
+      repository::ReadVerdicts(*source, period.from, period.to);
+  out.protection = ProtectionIn(period, verdicts.keepers);
+  out.problems = verdicts.unlisted;
+  out.problems.insert(out.problems.end(), verdicts.failures.begin(), verdicts.failures.end());
+  if (verdicts.unlisted.size() < source->stores.size()) {
+    out.drills = DrillsIn(*source, period, verdicts, &out.problems);
+    out.restorations = RestorationsIn(*source, period, &out.problems);
+  }
+  // A store that is down fails for each kind of record.
+  std::set<std::string> said;
+  std::erase_if(out.problems, [&](const absl::Status& problem) {
+    return !said.emplace(base::Message(problem)).second;
+  });
+  return out;
+}
+
+}  // namespace
+
+absl::StatusOr<Period> ParsePeriod(const std::string& since, const std::string& until,
+                                   catalog::Time now) {
+  Period period;
+  ASSIGN_OR_RETURN(period.from, ParseBound("--since", since, now));
+  ASSIGN_OR_RETURN(period.to, ParseBound("--until", until.empty() ? "now" : until, now));
+  period.to = std::min(period.to, now);
+  if (period.from >= period.to) {
+    return ops::Failure(ops::kUsage,
+                        fmt::format("--since: {} is not before {}; give an earlier time",
+                                    text::TimeText(period.from), text::TimeText(period.to)));
+  }
+  if (period.from <= catalog::Time(0) || period.Length() > kPeriodMax)
+    return ops::Failure(ops::kUsage, "--since: a report covers 10 years at most");
+  return period;
+}
+
+Report MakeReport(const std::vector<ops::Context>& clusters, const Period& period) {
+  Report report{.period = period, .made = clusters.front().env.clock.Wall()};
+  report.clusters.resize(clusters.size());
+  ops::ForEachCluster(clusters.size(),
+                      [&](size_t i) { report.clusters[i] = ReportOf(clusters[i], period); });
+  for (const ClusterReport& cluster : report.clusters) {
+    if (cluster.problems.empty()) continue;
+    report.outcome.Update(base::Annotate(
+        cluster.problems.front(), fmt::format("the report of {} is incomplete", cluster.cluster)));
+  }
+  return report;
+}
+
+}  // namespace report

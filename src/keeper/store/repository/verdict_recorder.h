@@ -1,0 +1,91 @@
+// Keeps a daemon's diary (verdicts.h), and brings it to the stores. The times that matter most to a
+// report are those in which a store was down, so noting a verdict never waits for a store, and what
+// one lacks is kept in the state directory until it has it. Thread-safe.
+#pragma once
+
+#include <chrono>
+#include <map>
+#include <memory>
+#include <optional>
+#include <string>
+#include <vector>
+
+#include "absl/status/status.h"
+#include "absl/status/statusor.h"
+#include "base/mutex.h"
+#include "repository/verdicts.h"
+
+namespace repository {
+
+// The stores hear of an unchanged verdict so often.
+inline constexpr base::Duration kVerdictEvery = std::chrono::minutes(1);
+
+struct NotedVerdict {
+  std::string timeline;  // empty: not known yet
+  std::optional<base::Duration> rpo;
+  std::vector<Cause> causes;
+  std::optional<FailedDrill> failed_drill;  // the last drill, if it failed
+};
+
+class VerdictRecorder {
+ public:
+  // Takes up what an earlier process could not deliver. Makes no connection.
+  static absl::StatusOr<std::unique_ptr<VerdictRecorder>> Open(const Repository& backups,
+                                                               std::string host);
+
+  // The verdict as it is now. Of a pause of more than a minute between two calls nothing is said.
+  void Note(NotedVerdict verdict);
+  // The daemon ends. Later verdicts are ignored.
+  void Stop();
+  // Writes if that is due: after a change, or each kVerdictEvery. One caller for each store.
+  absl::Status Deliver(const std::string& store, const ledger::NextDeadline& deadline);
+
+ private:
+  // What one store has of one diary.
+  struct Copies {
+    std::vector<std::string> names;  // the one that is replaced is the last
+    catalog::Time began{0};          // the last of them
+    int writes = 0;                  // to it
+    bool complete = false;           // of a diary that has ended
+  };
+  struct Entry {
+    Diary diary;
+    std::map<std::string, Copies> stores;
+  };
+  struct Target {
+    std::shared_ptr<stores::Store> store;
+    std::optional<base::Duration> tried_at;  // by the steady clock
+    bool has_news = false;
+    bool failing = false;
+  };
+
+  VerdictRecorder(const Repository& backups, std::string host, std::string writer, WriterKeys keys)
+      : backups_(backups),
+        host_(std::move(host)),
+        keys_(std::move(keys)),
+        writer_(std::move(writer)) {}
+
+  void Begin(catalog::Time from) ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
+  absl::Status Write(const std::string& name, stores::Store& store, const Diary& diary, bool ended,
+                     const ledger::NextDeadline& deadline, Copies* copies) const;
+  absl::Status SaveUndelivered();
+  void LoadUndelivered();
+  std::string UndeliveredPath() const;
+
+  const Repository backups_;
+  const std::string host_;
+  const WriterKeys keys_;
+
+  base::Mutex file_mutex_;  // before mutex_
+  bool file_exists_ ABSL_GUARDED_BY(file_mutex_) = false;
+  base::Mutex mutex_;
+  std::string writer_ ABSL_GUARDED_BY(mutex_);
+  std::map<uint64_t, Entry> entries_ ABSL_GUARDED_BY(mutex_);  // by number, so oldest first
+  uint64_t next_number_ ABSL_GUARDED_BY(mutex_) = 0;
+  Diary* open_ ABSL_GUARDED_BY(mutex_) = nullptr;  // of the last entry, unless it has ended
+  bool stopped_ ABSL_GUARDED_BY(mutex_) = false;
+  std::optional<catalog::Time> failed_drill_ ABSL_GUARDED_BY(mutex_);  // the last that was noted
+  std::map<std::string, Target> targets_ ABSL_GUARDED_BY(mutex_);
+};
+
+}  // namespace repository

@@ -1,0 +1,264 @@
+"""`report` says of a period what really happened, from the records in the stores alone."""
+import contextlib
+import datetime
+import json
+import os
+import shutil
+import time
+
+import pytest
+import rig
+from browser import chromium, screenshot, watched_page
+from bucket_rig import isolated_environment
+from harness.store_relay import StoreRelay
+from past_fleet import AT_RISK, DAY, HOUR, PROTECTED, UNKNOWN, PastFleet, rfc3339
+from rig import DAMAGED, KEY, UNREACHABLE, USAGE, wait_for
+from test_clocks import Clock
+from versitygw import Versitygw
+
+CLUSTERS = ("prod-trade", "prod-search", "prod-ops")
+MARKUP = "<img src=x onerror=alert(1)>\x1b[2J"
+STORE_DOWN = {"daemon_problem": f"store {MARKUP} cannot be written", "restore_point_overdue": "the newest restore point is too old"}
+
+
+def seconds(text):
+    return datetime.datetime.fromisoformat(text).timestamp()
+
+
+def write_past(folder, root, days):
+    keys = rig.Keeper(folder / "keys", "http://127.0.0.1:1")
+    fleet = PastFleet(folder / "past", root, keys, CLUSTERS, days)
+    trade, search, ops = (fleet.keepers[name] for name in CLUSTERS)
+    at, say, end, draw = fleet.at, fleet.say, fleet.end, rig.rng("past")
+    at(0, say, trade + search)
+    at(3 * DAY + 7, say, ops, {"untested": "no drill has passed yet"}, rpo=9)
+    at(3 * DAY + 11, say, ops, rpo=9)
+    for day in range(4, days, 7):
+        for cluster in CLUSTERS:
+            at(day * DAY + 3 * HOUR, fleet.drill, cluster, True, rto=draw.randrange(20, 90), rpo=draw.randrange(1, 9))
+
+    # The store is away for a night, in which a keeper restarts: it delivers the night's verdicts afterwards.
+    away = root / "away"
+    at(9 * DAY + 22 * HOUR, say, trade, STORE_DOWN, rpo_grows=True, store_is_down=True)
+    at(9 * DAY + 22 * HOUR, fleet.store("prod-trade").rename, away)
+    at(10 * DAY + HOUR, end, trade[:1], "stop")
+    at(10 * DAY + HOUR + 20, say, trade[:1], STORE_DOWN, rpo=200 * 60 + 2, rpo_grows=True, store_is_down=True)
+    at(10 * DAY + 4 * HOUR + 13, away.rename, fleet.store("prod-trade"))
+    at(10 * DAY + 4 * HOUR + 13, say, trade)
+    at(17 * DAY + 600, fleet.tell, trade[1], "restore", cluster="prod-trade", action="undelete", restored="the state at revision 7",
+       command=f"undelete namespace/{MARKUP} --yes")
+    at(17 * DAY + 601, fleet.tell, trade[1], "restore", cluster="another", action="restore", restored="revision 8", command="restore another")
+
+    # A drill fails until a person fixes it. Later a node goes for good.
+    at(20 * DAY + 5, fleet.drill, "prod-search", False, rto=11, rpo=3)
+    at(20 * DAY + 5, say, search, {"drill_failed": "the last drill failed"})
+    at(21 * DAY + 500, fleet.drill, "prod-search", True, rto=40, rpo=2)
+    at(21 * DAY + 501, say, search)
+    at(30 * DAY + 100, end, search[2:])
+    at(31 * DAY + 40, fleet.retire, search[2])
+
+    # All hosts are lost, and two come back with a restored cluster.
+    lost = 26 * DAY + 2 * HOUR + 14
+    at(lost, end, ops)
+    at(lost + 95, say, ops[:2], rpo=9, timeline="second")
+    at(lost + 95, setattr, ops[2], "expected", False)
+    at(lost + 96, fleet.tell, ops[0], "recovery", name=time.strftime("%Y%m%dT%H%M%SZ-token.json", time.gmtime(fleet.time(lost + 90))),
+       report={"action": "restore", "by": "ann@laptop", "began": rfc3339(fleet.time(lost + 90)), "passed": True, "rto_seconds": 301.5, "revision": 4711,
+               "source": "the backups", "rpo_seconds": 5400, "revisions_lost": 0, "loss_exact": False, "steps": [{"name": "stage", "passed": True}]})
+
+    # Short troubles of single keepers, at random.
+    for day in [*range(11, 20), *range(32, days)]:
+        keeper, begins = [draw.choice(trade)], day * DAY + draw.randrange(DAY - 2 * HOUR)
+        if draw.random() < 0.3:
+            at(begins, end, keeper, draw.choice(["kill", "stop"]))
+        else:
+            at(begins, say, keeper, {"quorum_lost": "the cluster has no quorum"}, rpo_grows=True)
+        at(begins + draw.choice([1, 2, 3, 4, 17, 61]), say, keeper)
+    fleet.live()
+    return fleet
+
+
+def report_of(fleet, stores, *flags, first=0, last=None):
+    config = fleet.folder / "reader.yaml"
+    config.write_text(fleet.config_text(fleet.folder / "reader", stores))
+    period = ["--since", rfc3339(fleet.time(first)), "--until", rfc3339(fleet.time(last or fleet.minutes))]
+    return fleet.keys.plain("--config", str(config), "report", *period, *flags)
+
+
+def in_folders(fleet):
+    return {cluster: {"type": "file", "path": str(fleet.store(cluster))} for cluster in CLUSTERS}
+
+
+def assert_agrees(fleet, run, first=0, last=None):
+    assert run.code == rig.OK, run
+    last = last or fleet.minutes
+    assert [one["cluster"] for one in run.json["clusters"]] == list(CLUSTERS)
+    for got in run.json["clusters"]:
+        cluster = got["cluster"]
+        rows = fleet.rows[cluster][first:last]
+        for state, field in ((PROTECTED, "protected_seconds"), (AT_RISK, "at_risk_seconds"), (UNKNOWN, "unknown_seconds")):
+            assert got[field] == 60 * sum(row[0] == state for row in rows), (cluster, state)
+        assert got["protected_share"] == pytest.approx(sum(row[0] == PROTECTED for row in rows) / len(rows))
+        assert [(seconds(one["from"]), seconds(one["to"]), {cause["kind"] for cause in one["causes"]})
+                for one in got["at_risk"]] == fleet.times_in(cluster, AT_RISK, first, last)
+        assert [(seconds(one["from"]), seconds(one["to"]), set()) for one in got["unknown"]] == fleet.times_in(cluster, UNKNOWN, first, last)
+        worst = max((row[2] for row in rows if row[2] is not None), default=None)
+        # A period that ends in the middle of an hour at risk gets the bound of that hour.
+        assert got.get("worst_rpo_seconds") == worst or (last % HOUR and worst < got["worst_rpo_seconds"] <= worst + 3600), cluster
+        assert [(seconds(one["began"]), one["passed"], one["rto_seconds"], one["rpo_seconds"]) for one in got["drills"]] == [
+            drill for drill in fleet.drills[cluster] if fleet.time(first) <= drill[0] < fleet.time(last)]
+
+
+@pytest.fixture(scope="module")
+def fleet(tmp_path_factory):
+    folder = tmp_path_factory.mktemp("report")
+    (folder / "stores").mkdir()
+    return write_past(folder, folder / "stores", days=40)
+
+
+def test_forty_days_of_three_clusters_agree_to_the_minute(fleet, seed):
+    run = report_of(fleet, in_folders(fleet), "-o", "json")
+    assert_agrees(fleet, run)
+    trade, search, ops = run.json["clusters"]
+    assert trade["worst_rpo_seconds"] == 2 + 373 * 60 and trade["at_risk"][0]["causes"][0]["text"] == STORE_DOWN["daemon_problem"]
+    assert [(one["action"], one["restored"], seconds(one["at"])) for one in trade["restores"]] == [
+        ("undelete", "the state at revision 7", fleet.time(17 * DAY + 600))]
+    assert search["restores"] == [] and search["at_risk"][-1]["causes"][0]["keepers"] == ["node3"]
+    assert [{name: one.get(name) for name in ("action", "who", "rto_seconds", "rpo_seconds", "lost")} for one in ops["restores"]] == [
+        {"action": "recover", "who": "ann@laptop", "rto_seconds": 301.5, "rpo_seconds": None, "lost": "no known loss"}]
+
+
+def test_so_does_any_part_of_them(fleet, seed):
+    draw = rig.rng("periods")
+    periods = [(9 * DAY + 23 * HOUR, 10 * DAY + 90), (30 * DAY + 500, 30 * DAY + 501), (38 * DAY, 40 * DAY), (0, DAY)]
+    for first, last in periods + [sorted(draw.sample(range(fleet.minutes), 2)) for _ in range(4)]:
+        assert_agrees(fleet, report_of(fleet, in_folders(fleet), "-o", "json", first=first, last=last), first, last)
+
+
+def read_from_far_away(fleet, folder, cleanup):
+    s3 = Versitygw(folder)
+    shutil.copytree(fleet.root, folder / "data/cp-backups", dirs_exist_ok=True)
+    cleanup.callback(s3.stop)
+    relay = cleanup.enter_context(contextlib.closing(StoreRelay(s3.start().port, latency=0.1)))
+    fleet.keys.env = isolated_environment(folder)
+    stores = {cluster: {**s3.store(relay.url, prefix=cluster), "name": cluster} for cluster in CLUSTERS}
+    run = report_of(fleet, stores, "-o", "json")
+    assert_agrees(fleet, run)
+    print(f"{fleet.minutes // DAY} days from a bucket 100 ms away: {run.seconds:.1f} s, {len(relay.exchanges)} requests")
+    assert {one.method for one in relay.exchanges} <= {"GET", "HEAD"}
+    return len(relay.exchanges)
+
+
+def test_a_distant_bucket_gets_few_requests(fleet, tmp_path, cleanup):
+    assert read_from_far_away(fleet, tmp_path, cleanup) < 350
+
+
+@pytest.mark.slow
+def test_thirteen_months(tmp_path, cleanup, seed):
+    (tmp_path / "stores").mkdir()
+    assert read_from_far_away(write_past(tmp_path, tmp_path / "stores", days=397), tmp_path, cleanup) < 3200
+
+
+def test_names_stay_text_and_nothing_but_kinds_is_in_the_clear(fleet, tmp_path):
+    page = tmp_path / "report.html"
+    run = report_of(fleet, in_folders(fleet), "--html", str(page))
+    print(run.out)
+    assert run.code == rig.OK and "\x1b" not in run.out + page.read_text() and "<img" not in page.read_text()
+    assert "store <img src=x onerror=alert(1)>\\x1b[2J cannot be written" in run.out
+    stored = b"".join(path.read_bytes() for path in fleet.root.rglob("*.json"))
+    assert b"daemon_problem" in stored and b"onerror" not in stored and b"cannot be written" not in stored
+
+
+def test_the_page_needs_nothing_else(fleet, tmp_path):
+    assert report_of(fleet, in_folders(fleet), "--html", str(tmp_path / "report.html")).code == rig.OK
+    url = (tmp_path / "report.html").as_uri()
+    with chromium() as browser, watched_page(browser, url) as (page, _):
+        page.goto(url)
+        screenshot(page, "report")
+        assert page.locator("h2").all_inner_texts() == list(CLUSTERS) and page.locator("svg").count() == 3 and page.locator("img, script").count() == 0
+        assert page.locator("svg").nth(1).locator("rect.bad").count() == len(fleet.times_in("prod-search", AT_RISK, 0, None))
+        assert "namespace/<img src=x onerror=alert(1)>" in page.inner_text("body")
+
+
+def test_a_record_that_was_changed_or_removed_never_counts_as_protected(fleet, tmp_path):
+    shutil.copytree(fleet.root, tmp_path / "stores")
+    stores = {cluster: {"type": "file", "path": str(tmp_path / "stores" / cluster)} for cluster in CLUSTERS}
+    honest = report_of(fleet, stores, "-o", "json").json["clusters"][1]
+    failing = [path for path in (tmp_path / "stores/prod-search/prod-search=verdicts").rglob("*.json") if b'"risks":["drill_failed"],' in path.read_bytes()]
+    for path in failing:
+        path.write_bytes(path.read_bytes().replace(b'"risks":["drill_failed"],', b""))
+    run = report_of(fleet, stores, "-o", "json")
+    assert run.code == DAMAGED and "the report of prod-search is incomplete" in run.err and "does not fit" in run.json["clusters"][1]["problems"][0]
+    assert run.json["clusters"][1]["protected_seconds"] < honest["protected_seconds"]
+    for path in failing:
+        path.unlink()
+    assert report_of(fleet, stores, "-o", "json").json["clusters"][1]["protected_seconds"] < honest["protected_seconds"]
+
+    shutil.rmtree(tmp_path / "stores/prod-ops")
+    run = report_of(fleet, stores, "-o", "json")
+    assert run.code == UNREACHABLE and run.json["clusters"][2]["unknown_seconds"] == fleet.minutes * 60 and run.json["clusters"][0]["protected_share"] > 0.9
+
+
+def test_a_daemon_and_real_commands_leave_the_records(member, new_keeper, tmp_path):
+    keeper = new_keeper([member], stores=2)
+    member.put("/registry/secrets/shop/db", "hunter2-hunter2")
+    keeper.start()
+    wait_for("the verdict", lambda: [one["state"] for one in keeper.json("status")[0]["keepers"]] == ["protected"])
+    keeper.ok("drill", "run")
+    keeper.restore("latest", "restored")
+    keeper.stop()
+    keeper.ok("backup")
+    [got] = keeper.json("report", "--since", "1h")["clusters"]
+    assert got["protected_seconds"] > 0 and got["unknown_seconds"] > 3000 and [one["passed"] for one in got["drills"]] == [True]
+    assert [(one["action"], one["succeeded"]) for one in got["restores"]] == [("restore", True)]
+    assert "hunter2" not in keeper.ok("report", "--html", str(tmp_path / "page")).out + (tmp_path / "page").read_text() + json.dumps(got)
+
+    # `copy` and `verify` cover them.
+    for folder in ("prod=verdicts", "prod=drills"):
+        shutil.rmtree(keeper.store(1) / folder)
+    keeper.ok("copy")
+    for folder in ("prod=verdicts", "prod=drills"):
+        path = keeper.objects(1, folder)[0]
+        path.write_bytes(path.read_bytes().replace(b'"format"', b'"formal"'))
+        assert path.name in keeper.fails(DAMAGED, "verify", "--all").out
+        keeper.ok("copy", "--check")
+    keeper.ok("verify", "--all")
+
+    # Without an identity the audit log cannot be read, and the report says so.
+    keeper.env = {**os.environ, "TMPDIR": str(tmp_path)}
+    run = keeper.plain("report", "--since=1h", f"--store={keeper.store(1)}", f"--trusted-signer={keeper.signer}")
+    assert run.code == KEY and "1 of 1 passed" in run.out and "(incomplete)" in run.out, run
+
+
+def test_records_are_kept_for_thirteen_months(new_rig):
+    r = new_rig("engram")
+    keeper, clock = r.keeper, Clock(r)
+    keeper.configure(cluster_more="retention: {window: none, hourly: 1, daily: 0, weekly: 0, monthly: 0, keep_proven: 1}")
+
+    def live_for_a_moment(days_ago):
+        clock.set(-days_ago * 86400)
+        shutil.rmtree(keeper.state_dir, ignore_errors=True)
+        r.client.put("/a", str(days_ago))
+        before = set(keeper.objects(kind="prod=verdicts"))
+        keeper.start()
+        wait_for("a verdict", lambda: set(keeper.objects(kind="prod=verdicts")) - before)
+        keeper.stop()
+        keeper.ok("backup")
+        keeper.ok("drill", "run")
+        return {path for folder in ("prod=verdicts", "prod=drills", "prod=audit") for path in keeper.objects(kind=folder)}
+
+    expired = live_for_a_moment(410)
+    kept = live_for_a_moment(396) - expired
+    live_for_a_moment(0)
+    keeper.ok("prune", "--yes")
+    keeper.ok("prune", "--yes")
+    assert len(expired) >= 3 and not any(path.exists() for path in expired)
+    assert len(kept) >= 3 and all(path.exists() for path in kept)
+
+
+def test_bad_input_gets_one_line(keeper, tmp_path):
+    for flags, words in [(["--since", "soon"], "--since: "), (["--since", "1h", "--until", "2h"], "is not before"), (["--since", "11y"], "10 years"),
+                         (["--html", str(tmp_path)], "regular file"), (["--html", str(tmp_path / "no/page")], "--html: "), (["other"], "no cluster `other`")]:
+        run = keeper.fails(USAGE, "report", *flags)
+        assert words in run.err and run.err.count("\n") == 1 and run.out == "", run
+    assert keeper.json("report")["clusters"][0]["protected_share"] == 0
