@@ -1,18 +1,22 @@
-"""The dashboard on objects that a real kube-apiserver wrote. Its commands run as they are shown, with --yes added."""
+"""The dashboard with real parts: kube-apiserver, an S3 server and `recover`. Its commands run as they are shown, with --yes added."""
 import json
-import os
 import shlex
 
 import pytest
-from browser import TOKEN, add_dashboard, chromium, follow, settled, watched_page
+from browser import TOKEN, add_dashboard, chromium, follow, settled, ui, watched_page
+from bucket_rig import isolated_environment
+from harness.ssh_hosts import Plane
 from rig import OK, b64, wait_for
+from versitygw import Versitygw
 
 pytestmark = pytest.mark.slow
 
 
-def test_the_pages_commands_revert_a_change_and_undelete_a_secret(member, keeper, api_server):
+def test_the_pages_commands_revert_a_change_and_undelete_a_secret(member, keeper, api_server, tmp_path, cleanup):
     kubectl = api_server.kubectl
-    keeper.configure(env={**os.environ, "KUBECONFIG": api_server.kubeconfig}, segment=1)
+    s3 = Versitygw(tmp_path / "s3").start()
+    cleanup.callback(s3.stop)
+    keeper.configure(env={**isolated_environment(tmp_path), "KUBECONFIG": str(api_server.kubeconfig)}, segment=1, stores=[s3.store()])
     url = add_dashboard(keeper)
     keeper.start()
     kubectl("create", "deployment", "web", "--image=web:1")
@@ -43,3 +47,19 @@ def test_the_pages_commands_revert_a_change_and_undelete_a_secret(member, keeper
         carry_out(change.locator(".command code", has_text="--change"))
         spec = json.loads(kubectl("get", "deploy/web", "-o", "json"))["spec"]
         assert (spec["template"]["spec"]["containers"][0]["image"], spec["replicas"]) == ("web:1", 4)
+
+
+def test_the_report_of_a_real_recovery_that_lost_nothing(tmp_path, cleanup):
+    plane = cleanup.enter_context(Plane(tmp_path / "plane")).create()
+    revision = plane.put("/backed-up")
+    plane.back_up()
+    for host in plane.members:
+        host.wipe(host.data_dir).start()
+    plane.recover()
+
+    source = (f"--store={plane.folder}/store", f"--identity={plane.keys.recovery}", f"--trusted-signer={plane.keys.signer}")
+    with ui(*source) as (url, token), chromium() as browser, watched_page(browser, url) as (page, _):
+        page.goto(f"{url}?token={token}#/prod/recoveries")
+        text = settled(page, "real-recovery")
+    assert "The last restore of prod passed its checks" in text and f"Revision\n{revision}\n" in text and "RPO\nNo known loss" in text
+    assert text.count("Restored") == 3

@@ -10,14 +10,20 @@ const TREATMENTS = {keep: 'Kept', start: 'Started', restore: 'Restored', replace
 const action = (report) => ACTIONS[report.action] ?? report.action;
 const began = (report) => timeText(parseTime(report.began));
 const rto = (report) => (report.passed && report.action !== 'check' ? spanText(report.rto_seconds) : '–');
-const rpo = (report) => (report.rpo_seconds === undefined ? '–' : spanText(report.rpo_seconds));
+
+// Without a loss, `rpo_seconds` is only the length of the outage.
+function rpo(report) {
+  if (report.rpo_seconds === undefined) return '–';
+  if (report.revisions_lost !== 0) return spanText(report.rpo_seconds);
+  return report.loss_exact ? 'No loss' : 'No known loss';
+}
 
 function reportCard(report) {
   const restored = report.revision !== undefined;
   return h('section.card.stack',
     h('.row', h('h2', `${action(report)} of ${began(report)}`), outcome(report.passed)),
     report.action !== 'check' && facts(['RTO', rto(report), report.passed && `${spanText(report.kubelet_seconds)} of it for stops and starts`],
-      ...(restored ? [['RPO', rpo(report), 'at most'], ['Revision', report.revision, `of ${report.source}`]] : [])),
+      ...(restored ? [['RPO', rpo(report), report.revisions_lost !== 0 && 'at most'], ['Revision', report.revision, `of ${report.source}`]] : [])),
     restored && h('p', sentence(`Lost: ${report.lost}`)),
     report.action !== 'check' && table('Members', ['Member', 'Host', 'Outcome', 'Found.wide'], report.members.map((member) => [
       h('span.what', member.name), member.host, badge('plain', TREATMENTS[member.treatment] ?? member.treatment), member.found])),
