@@ -7,6 +7,7 @@ from browser import TOKEN, add_dashboard, chromium, follow, settled, ui, watched
 from bucket_rig import isolated_environment
 from harness.ssh_hosts import Plane
 from rig import OK, b64, wait_for
+from test_recover import hold
 from versitygw import Versitygw
 
 pytestmark = pytest.mark.slow
@@ -50,16 +51,19 @@ def test_the_pages_commands_revert_a_change_and_undelete_a_secret(member, keeper
 
 
 def test_the_report_of_a_real_recovery_that_lost_nothing(tmp_path, cleanup):
-    plane = cleanup.enter_context(Plane(tmp_path / "plane")).create()
+    plane = cleanup.enter_context(Plane(tmp_path / "plane")).create(names=("m1",))
     revision = plane.put("/backed-up")
     plane.back_up()
-    for host in plane.members:
-        host.wipe(host.data_dir).start()
+    (host,) = plane.members
+    hold(host)
+    host.sh(f"rm -r {host.data_dir}/member")
     plane.recover()
+    host.sh("systemctl start engram-keeper")  # which signs the report
+    wait_for("the report", lambda: list(plane.folder.glob("store/prod=recoveries/*")))
 
     source = (f"--store={plane.folder}/store", f"--identity={plane.keys.recovery}", f"--trusted-signer={plane.keys.signer}")
     with ui(*source) as (url, token), chromium() as browser, watched_page(browser, url) as (page, _):
         page.goto(f"{url}?token={token}#/prod/recoveries")
         text = settled(page, "real-recovery")
     assert "The last restore of prod passed its checks" in text and f"Revision\n{revision}\n" in text and "RPO\nNo known loss" in text
-    assert text.count("Restored") == 3
+    assert text.count("Restored") == 1
