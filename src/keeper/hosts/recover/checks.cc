@@ -14,9 +14,9 @@
 #include "drill/kube.h"
 #include "drill/kube_api.h"
 #include "kube/object.h"
+#include "recover/api_server.h"
 #include "recover/equip.h"
 #include "text/format.h"
-#include "undelete/kubeconfig.h"
 #include "web/client.h"
 
 namespace recover {
@@ -28,44 +28,8 @@ using nlohmann::json;
 
 constexpr char kControlPlaneRole[] = "node-role.kubernetes.io/control-plane";
 
-struct ApiClient {
-  std::unique_ptr<Tunnel> tunnel;
-  drill::KubeApi api;
-};
-
-// The host's own API server, not the load balancer that the kubeconfig names.
-absl::StatusOr<ApiClient> ConnectApi(const engine::Fleet& fleet, const Member& member) {
-  const ApiServer& server = *member.setup.api_server;
-  const auto read = [&](const std::string& path) -> absl::StatusOr<std::string> {
-    std::string content = ContentOf(member.files, path);
-    if (content.empty()) return absl::NotFoundError(path + " is missing");
-    return content;
-  };
-  ASSIGN_OR_RETURN(const std::string text, read(server.kubeconfig));
-  const auto admin =
-      undelete::ParseKubeconfig({.text = text, .folder = base::DirName(server.kubeconfig)}, read);
-  if (!admin.ok()) return base::Annotate(admin.status(), server.kubeconfig);
-  ASSIGN_OR_RETURN(auto tunnel,
-                   Tunnel::Open(fleet.remote(member.destination), server.address, server.port));
-  const std::string url = "https://" + tunnel->address();
-  const std::string& header = admin->credentials.authorization;
-  return ApiClient{std::move(tunnel),
-                   drill::KubeApi(url, header.substr(header.find(' ') + 1),
-                                  {.ca_pem = admin->ca_pem,
-                                   .cert_pem = admin->credentials.certificate_pem,
-                                   .key_pem = admin->credentials.key_pem,
-                                   .server_name = "kubernetes",
-                                   .skip_verify = admin->skip_tls_verify})};
-}
-
-absl::Status IsReady(const drill::KubeApi& api) {
-  const auto ready = api.Ask("/readyz");
-  if (!ready.ok()) {
-    return base::Annotate(ready.status(), "its API server does not respond");
-  }
-  if (ready->status == 200) return absl::OkStatus();
-  return base::MakeStatus(absl::StatusCode::kUnavailable, "its API server is not ready: HTTP {} {}",
-                          ready->status, drill::FailedChecks(ready->body));
+absl::StatusOr<ApiClient> ApiOfMember(const engine::Fleet& fleet, const Member& member) {
+  return ConnectApi(fleet, member.destination, member.setup, member.files);
 }
 
 using Renewals = std::map<std::string, json>;  // by the lease's name
@@ -216,7 +180,7 @@ class Checker {
     std::vector<absl::StatusOr<ApiClient>> clients;
     std::set<std::string> controllers;
     for (const Member* member : servers) {
-      clients.push_back(ConnectApi(fleet_, *member));
+      clients.push_back(ApiOfMember(fleet_, *member));
       controllers.insert(member->setup.controllers.begin(), member->setup.controllers.end());
     }
     if (!OnEach("API servers", servers, fmt::format("{} ready", servers.size()), [&](size_t i) {
@@ -411,14 +375,14 @@ absl::Status DataFault(const Response& response) {
 
 absl::Status AwaitApiServer(const engine::Fleet& fleet, const Member& member) {
   if (!member.setup.api_server.has_value()) return absl::OkStatus();
-  ASSIGN_OR_RETURN(const ApiClient client, ConnectApi(fleet, member));
+  ASSIGN_OR_RETURN(const ApiClient client, ApiOfMember(fleet, member));
   return fleet.Await([&] { return IsReady(client.api); });
 }
 
 absl::Status AdoptNode(const engine::Fleet& fleet, const Plan& plan, const Member& member,
                        absl::FunctionRef<void(const std::string&)> note) {
   if (!member.setup.api_server.has_value()) return absl::OkStatus();
-  ASSIGN_OR_RETURN(const ApiClient client, ConnectApi(fleet, member));
+  ASSIGN_OR_RETURN(const ApiClient client, ApiOfMember(fleet, member));
   const auto path = [](const std::string& name) {
     return "/api/v1/nodes/" + web::PercentEncode(name);
   };

@@ -1,0 +1,26 @@
+// A kubeconfig names the load balancer, which hides an API server that is down. This reaches one
+// host's own, through ssh, as that host's administrator. Blocking; thread-safe.
+#pragma once
+
+#include <memory>
+#include <string>
+
+#include "absl/status/statusor.h"
+#include "drill/kube_api.h"
+#include "engine/fleet.h"
+
+namespace recover {
+
+struct ApiClient {
+  std::unique_ptr<engine::Tunnel> tunnel;
+  drill::KubeApi api;
+};
+
+// Requires `setup.api_server`. `files` are the host's.
+absl::StatusOr<ApiClient> ConnectApi(const engine::Fleet& fleet, const std::string& destination,
+                                     const engine::Setup& setup, const engine::FileSet& files);
+
+// One attempt. Unavailable, with the checks that fail.
+absl::Status IsReady(const drill::KubeApi& api);
+
+}  // namespace recover
