@@ -148,6 +148,7 @@ Command RestoreCommand();
 Command DrillCommand();
 Command BundleCommand();
 Command RecoverCommand();
+Command SwitchCommand();
 Command PlanCommand();
 Command ApplyCommand();
 Command SandboxCommand();
