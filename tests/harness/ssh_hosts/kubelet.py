@@ -9,7 +9,9 @@ from pathlib import Path
 
 RESTART_SECONDS = 1
 UNIT_FAILURES_MAX = 5  # as the StartLimitBurst of the unit of 0.1.0
-UNIT = ("setpriv", "--reuid=engram", "--regid=engram", "--clear-groups", "sh", "-c", "set -a; . /etc/engram/engram.env; exec engram")
+START_UNIT = "program=$(systemctl cat engram | sed -n s/^ExecStart=//p | tail -n 1); set -a; . /etc/engram/engram.env; exec ${program:-engram}"
+UNIT = ("setpriv", "--reuid=engram", "--regid=engram", "--clear-groups", "sh", "-c", START_UNIT)
+IMAGES = "/var/lib/containerd/.roots"
 UNITS = {"engram": UNIT, "engram-keeper": ("engram-keeper", "run")}
 
 
@@ -20,6 +22,25 @@ def keeper_pod(text):
     return {tuple(words)} if Path("/var/lib/containerd", image.replace("/", "_")).exists() else set()
 
 
+def json_pod(text):
+    """With an image, it runs that image's program."""
+    container = json.loads(text)["spec"]["containers"][0]
+    program, *arguments = container["command"]
+    if "image" in container:
+        program = f"{IMAGES}/{container['image'].replace('/', '_')}/usr/local/bin/{program}"
+    return (program, *arguments)
+
+
+def open_log(command):
+    """An image's program gets a new file at each start, where and as the kubelet has it."""
+    if not command[0].startswith(IMAGES):
+        return open(f"/var/log/{command[0]}.log", "ab")
+    folder = Path(f"/var/log/pods/kube-system_etcd-host_{abs(hash(command))}/main")
+    folder.mkdir(parents=True, exist_ok=True)
+    with open(folder / f"{len(os.listdir(folder))}.log", "wb") as log:
+        return subprocess.Popen(["sed", "-u", "s/^/- stderr F /"], stdin=subprocess.PIPE, stdout=log).stdin
+
+
 def pods():
     commands = set()
     for manifest in Path("/etc/kubernetes/manifests").glob("[!.]*"):
@@ -28,7 +49,7 @@ def pods():
             if "\nkind: Pod" in text and "engram-keeper" in text:
                 commands |= keeper_pod(text)
                 continue
-            commands.add(tuple(json.loads(text)["spec"]["containers"][0]["command"] if text.startswith("{") else re.findall(r"^    - (.*)", text, re.M)))
+            commands.add(json_pod(text) if text.startswith("{") else tuple(re.findall(r"^    - (.*)", text, re.M)))
     return commands
 
 
@@ -46,9 +67,15 @@ def main():
         with contextlib.suppress(BlockingIOError):
             if not os.read(0, 1):
                 return  # the test has ended
-        if kubelet := Path("/run/kubelet.active").exists():
+        if (kubelet := Path("/run/kubelet.active").exists()) and not Path("/run/kubelet.slow").exists():
             wanted = set() if Path("/etc/kubelet.back-off").exists() else pods()
         commands = wanted | {command for unit, command in UNITS.items() if Path(f"/run/{unit}.active").exists()}
+        with contextlib.suppress(FileNotFoundError):
+            Path("/run/engram.restart").unlink()
+            failures = 0
+            if UNIT in running:
+                running[UNIT].terminate()
+                running.pop(UNIT).wait()
         for command, process in list(running.items()):
             if command not in commands and not Path("/run/deaf").exists():
                 process.terminate()
@@ -67,7 +94,9 @@ def main():
         for command in commands - running.keys() - (set() if kubelet else wanted):
             if time.monotonic() - started.get(command, -RESTART_SECONDS) >= RESTART_SECONDS:
                 started[command] = time.monotonic()
-                with open(f"/var/log/{command[0]}.log", "ab") as log, contextlib.suppress(FileNotFoundError):
+                if command == UNIT:
+                    Path("/run/engram.InvocationID").write_text(f"{time.monotonic_ns()}\n")
+                with open_log(command) as log, contextlib.suppress(FileNotFoundError):
                     running[command] = subprocess.Popen(command, stdin=subprocess.DEVNULL, stdout=log, stderr=log)
         time.sleep(0.1)
 
