@@ -41,10 +41,12 @@ def length_in(head):
 
 
 class StoreRelay:
-    """`fault(method, target)` may return "down", "throttle" or "lose response", and may block. `bandwidth` is in bytes a second, each way."""
+    """`fault(method, target)` may return "down", "throttle" or "lose response", and may block. `bandwidth` is in bytes a second, each way,
+    for all connections together, and `connection_bandwidth` for each one."""
 
-    def __init__(self, port, latency=0.0, bandwidth=None, address="127.0.0.1"):
+    def __init__(self, port, latency=0.0, bandwidth=None, address="127.0.0.1", connection_bandwidth=None):
         self.target_port, self.latency, self.bandwidth = port, latency, bandwidth
+        self.connection_bandwidth = connection_bandwidth
         self.fault = lambda method, target: None
         self.exchanges = []
         self.links = {"up": 0.0, "down": 0.0}  # when each is free again
@@ -107,6 +109,8 @@ class StoreRelay:
             # The server may close its own connection; the client's stays open.
             response = re.sub(rb"(?im)^connection: .*\n", b"", read_head(responses))
             response += self.read_body(responses, 0 if method == "HEAD" else length_in(response), "down")
+        if self.connection_bandwidth:
+            time.sleep((len(request) + len(response)) / self.connection_bandwidth)
         self.exchanges.append(Exchange(method, target, int(response.split(maxsplit=2)[1]), time.monotonic(), len(request), len(response)))
         if fault != "lose response":
             client.sendall(response)
