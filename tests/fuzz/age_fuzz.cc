@@ -16,7 +16,7 @@
 
 namespace {
 
-constexpr uint64_t kPlainBytesMax = uint64_t{1} << 20;
+constexpr uint64_t kPlainBytesMax = uint64_t{4} << 20;  // several frames
 
 bool IsDamage(const absl::Status& status) {
   return status.code() == absl::StatusCode::kDataLoss ||

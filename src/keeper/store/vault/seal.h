@@ -8,6 +8,7 @@
 #include <optional>
 #include <span>
 #include <string>
+#include <string_view>
 #include <vector>
 
 #include "absl/status/status.h"
@@ -18,13 +19,20 @@
 #include "vault/age_keys.h"
 #include "vault/stream.h"
 #include "vault/zstd.h"
+#include "vault/zstd_frames.h"
 
 namespace vault {
 
 struct SealOptions {
   std::vector<Recipient> recipients;  // empty: not encrypted, only packed
   int compression_level = 3;          // kLevelMin..kLevelMax
+  // Above 0: a row of frames (zstd_frames.h), packed by so many threads. 0: one frame.
+  unsigned threads = 0;
 };
+
+// The options for a snapshot: a row of frames, at the level that packs fastest. Requires threads >
+// 0.
+SealOptions ForSnapshot(SealOptions options, unsigned threads);
 
 // What is known of an object once it is sealed.
 struct Sealed {
@@ -52,7 +60,7 @@ class SealingSink final : public Sink {
 
   HashingSink stored_;  // the last stage; each one below leads to the one above
   std::unique_ptr<AgeSink> age_;
-  std::optional<ZstdSink> zstd_;
+  std::unique_ptr<Sink> zstd_;
   base::TrailingDigest plain_;
   Sealed sealed_;
   bool finished_ = false;
@@ -64,7 +72,7 @@ struct OpeningOptions {
   bool encrypted = true;
   // The most that may come out; what is known of the object says it best.
   uint64_t plain_bytes_max = std::numeric_limits<uint64_t>::max();
-  std::optional<base::Digest> plain_sha256;
+  std::optional<base::Digest> plain_sha256;  // without it, the plain bytes are not hashed
   std::optional<base::Digest> stored_sha256;
 };
 
@@ -76,18 +84,27 @@ class OpeningSource final : public Source {
                                                              Source& from);
   // At the end DataLoss "sha256 of the … bytes" when a digest that was given differs.
   absl::StatusOr<size_t> Read(char* out, size_t n) override;
-  uint64_t plain_bytes() const { return plain_->bytes(); }
+  // As vault::Copy, but a row of frames is passed on without being copied.
+  absl::Status CopyTo(Sink& to);
+  uint64_t plain_bytes() const { return plain_bytes_; }
   uint64_t stored_bytes() const { return stored_.bytes(); }
 
  private:
   OpeningSource(const OpeningOptions& options, Source& from) : options_(options), stored_(from) {}
+  absl::Status ChooseUnpacker();
+  // Returns 1 to n bytes, which are at `room` or the unpacker's own; none at the end.
+  absl::StatusOr<std::string_view> Next(char* room, size_t n);
+  absl::StatusOr<std::string_view> Unpack(char* room, size_t n);
   absl::Status CheckDigests() const;
 
   const OpeningOptions options_;
   HashingSource stored_;  // the first stage; each one below reads the one above
   std::unique_ptr<AgeSource> age_;
-  std::optional<ZstdSource> zstd_;
-  std::optional<HashingSource> plain_;
+  std::unique_ptr<Source> packed_;  // with the bytes that ChooseUnpacker looked at
+  std::optional<ZstdSource> zstd_;  // one of these two, from the first read on
+  std::optional<ZstdFramesSource> frames_;
+  base::Sha256Stream plain_;
+  uint64_t plain_bytes_ = 0;
   absl::Status failure_;
 };
 
