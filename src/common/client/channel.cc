@@ -6,10 +6,12 @@
 #include <grpcpp/create_channel.h>
 #include <grpcpp/security/credentials.h>
 #include <grpcpp/support/channel_arguments.h>
+#include <grpcpp/support/proto_buffer_reader.h>
 
 #include <algorithm>
 #include <limits>
 
+#include "absl/synchronization/mutex.h"
 #include "base/status.h"
 #include "client/droppable_channel.h"
 
@@ -106,6 +108,9 @@ absl::StatusOr<std::unique_ptr<Connections>> Connections::Open(const Options& op
   // What the transport has to say about failed handshakes and the like ends up in the status of the
   // calls.
   if (!options.transport_logs) gpr_set_log_function([](gpr_log_func_args*) {});
+  // Debian builds Abseil with this aid to debugging, which costs each of gRPC's locks a graph
+  // search.
+  absl::SetMutexDeadlockDetectionMode(absl::OnDeadlockCycle::kIgnore);
   const TlsOptions& tls = options.tls;
   TlsMaterial material;
   bool tls_read = false;
@@ -224,14 +229,15 @@ grpc::ByteBuffer Serialize(const google::protobuf::MessageLite& message) {
 }
 
 bool Parse(const grpc::ByteBuffer& buffer, google::protobuf::MessageLite* message) {
-  grpc::Slice slice;
   if (buffer.Length() == 0) {
     message->Clear();
     return true;
   }
-  if (!buffer.TrySingleSlice(&slice).ok() && !buffer.DumpToSingleSlice(&slice).ok()) return false;
-  if (slice.size() > static_cast<size_t>(std::numeric_limits<int>::max())) return false;
-  return message->ParseFromArray(slice.begin(), static_cast<int>(slice.size()));
+  if (buffer.Length() > static_cast<size_t>(std::numeric_limits<int>::max())) return false;
+  // It shares the slices, which a large response would be copied out of otherwise.
+  grpc::ByteBuffer slices(buffer);
+  grpc::ProtoBufferReader reader(&slices);
+  return reader.status().ok() && message->ParseFromZeroCopyStream(&reader);
 }
 
 }  // namespace client

@@ -12,6 +12,7 @@
 #include <utility>
 
 #include "base/check.h"
+#include "base/progress.h"
 #include "base/random.h"
 #include "base/status.h"
 #include "client/channel.h"
@@ -77,6 +78,7 @@ class GrpcClient final : public Client {
           "trying to send message larger than max ({} vs. {})", size, options_.request_bytes_max);
       return Report({.endpoint = options_.endpoints.front(), .method = method, .status = status});
     }
+    const base::Progress progress("waiting for the server");
     const Deadline deadline = DeadlineAfter(options.timeout);
     absl::Status last;
     for (int attempt = 0; attempt < kAttemptsMax; ++attempt) {

@@ -4,9 +4,13 @@
 
 #include <chrono>
 #include <memory>
+#include <optional>
 #include <string_view>
 #include <utility>
 
+#include "base/background_consumer.h"
+#include "base/bulk_writer.h"
+#include "base/progress.h"
 #include "base/status.h"
 #include "proto/rpc.pb.h"
 
@@ -29,7 +33,9 @@ absl::StatusOr<SnapshotResult> StreamSnapshot(
                                            {.timeout = options.timeout}));
   if (options.on_stream_opened) options.on_stream_opened();
   SnapshotResult result;
+  std::optional<base::Progress> progress(std::in_place, "downloading");
   base::TrailingDigest digest;
+  base::BackgroundConsumer hasher([&](std::string_view bytes) { digest.Update(bytes); });
   uint64_t remaining = 0;
   pb::SnapshotResponse chunk;
   for (;;) {
@@ -40,15 +46,18 @@ absl::StatusOr<SnapshotResult> StreamSnapshot(
     if (read == Stream::ReadResult::kEnd) break;
     if (result.version.empty()) result.version = chunk.version();
     RETURN_IF_ERROR(write(chunk.blob()));
-    if (options.check_digest) digest.Update(chunk.blob());
+    if (options.check_digest) hasher.Write(chunk.blob());
     result.bytes += chunk.blob().size();
     remaining = chunk.remaining_bytes();
+    progress->At(result.bytes, result.bytes + remaining);
     if (options.on_progress) {
       options.on_progress({.received_bytes = result.bytes, .remaining_bytes = remaining});
     }
     if (options.may_go_on) RETURN_IF_ERROR(options.may_go_on());
   }
   RETURN_IF_ERROR(stream->Finish());
+  hasher.Finish();
+  progress.reset();
   if (options.on_read_done) options.on_read_done();
   if (remaining != 0) {
     return base::MakeStatus(absl::StatusCode::kDataLoss,
@@ -78,17 +87,17 @@ absl::StatusOr<SnapshotResult> SaveSnapshot(Client& client, base::Files& files,
                             base::Message(opened.status()));
   }
   if (options.on_file_created) options.on_file_created();
-  uint64_t unsynced_bytes = 0;
-  const auto append = [&](std::string_view bytes) {
-    RETURN_IF_ERROR((*opened)->Append(bytes));
-    unsynced_bytes += bytes.size();
-    if (options.sync_every_bytes == 0 || unsynced_bytes < options.sync_every_bytes)
-      return absl::OkStatus();
-    unsynced_bytes = 0;
-    return (*opened)->Sync();
+  base::BulkWriter writer(**opened,
+                          options.durable ? base::Durability::kDurable : base::Durability::kScratch,
+                          options.sync_every_bytes);
+  const auto tell_written = [&](absl::Status written) {
+    if (written.ok() && options.on_written) options.on_written(writer.written_bytes());
+    return written;
   };
-  absl::StatusOr<SnapshotResult> result = StreamSnapshot(client, append, options);
+  absl::StatusOr<SnapshotResult> result = StreamSnapshot(
+      client, [&](std::string_view bytes) { return tell_written(writer.Write(bytes)); }, options);
   absl::Status status = result.status();
+  if (status.ok()) status = tell_written(writer.Flush());
   if (status.ok() && options.durable) status = (*opened)->Sync();
   opened->reset();
   if (status.ok()) status = files.Rename(part, path);

@@ -38,6 +38,8 @@ struct SnapshotOptions {
   std::function<void(const SnapshotProgress&)> on_progress = {};
   // Called after each chunk, and the download waits for it; an error ends it.
   std::function<absl::Status()> may_go_on = {};
+  // Told how many bytes "<path>.part" has, for a reader that follows it.
+  std::function<void(uint64_t bytes)> on_written = {};
   std::function<void()> on_file_created = {};  // "<path>.part" exists
   std::function<void()> on_stream_opened = {};
   std::function<void()> on_read_done = {};

@@ -8,6 +8,19 @@
 namespace engramctl {
 namespace {
 
+// In pieces: all lines at once would be another copy of the response.
+void EmitLines(const pb::RangeResponse& response, bool hex, KeyValueParts parts) {
+  constexpr size_t kPieceBytes = size_t{256} << 10;
+  std::string lines;
+  for (const mvccpb::KeyValue& kv : response.kvs()) {
+    lines += KeyValueLines(kv, hex, parts);
+    if (lines.size() < kPieceBytes) continue;
+    Emit(lines);
+    lines.clear();
+  }
+  Emit(lines);
+}
+
 // `get --stream`: prints chunks as they come in the simple and keys formats, so that memory stays
 // small; other formats need the whole answer.
 int RunStream(const Session& session, const pb::RangeRequest& request, KeyValueParts parts) {
@@ -18,7 +31,7 @@ int RunStream(const Session& session, const pb::RangeRequest& request, KeyValueP
   for (pb::RangeStreamResponse chunk;
        (*stream)->Read(&chunk) == client::Stream::ReadResult::kMessage;) {
     if (session.format == Format::kSimple) {
-      Emit(GetLines(chunk.range_response(), session.hex, parts));
+      EmitLines(chunk.range_response(), session.hex, parts);
     } else {
       whole.MergeFrom(chunk.range_response());
     }
@@ -66,7 +79,7 @@ int RunGet(const Invocation& invocation) {
   if (session.format == Format::kFields) {
     PrintFields(session, *response, count_only);
   } else {
-    Emit(GetLines(*response, session.hex, parts));
+    EmitLines(*response, session.hex, parts);
   }
   return kExitOk;
 }

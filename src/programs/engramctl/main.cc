@@ -4,6 +4,7 @@
 #include <string_view>
 #include <vector>
 
+#include "base/progress.h"
 #include "base/standard_streams.h"
 #include "build_info/build_info.h"
 #include "client/renewal.h"
@@ -12,6 +13,7 @@
 int main(int argc, char** argv) {
   if (!base::OpenStandardStreams()) return 1;
   if (build_info::PrintVersionIfRequested("engramctl", argc, argv)) return 0;
+  base::ShowProgressOnTerminal();
   client::FollowRenewedCertificates();  // watch, lock and make-mirror outlive certificates
   std::string_view program = argc > 0 ? argv[0] : "engramctl";
   program = program.substr(program.rfind('/') + 1);

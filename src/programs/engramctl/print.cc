@@ -188,10 +188,19 @@ std::string DeleteFields(const pb::DeleteRangeResponse& response, bool hex) {
 }
 
 std::string KeyValueLines(const mvccpb::KeyValue& kv, bool hex, KeyValueParts parts) {
-  const auto shown = [hex](const std::string& bytes) { return hex ? HexEscape(bytes) : bytes; };
   std::string out;
-  if (parts != KeyValueParts::kValuesOnly) out += shown(kv.key()) + '\n';
-  return out + shown(kv.value()) + '\n';
+  out.reserve(kv.key().size() + kv.value().size() + 2);
+  const auto add = [&](const std::string& bytes) {
+    if (hex) {
+      out += HexEscape(bytes);
+    } else {
+      out += bytes;
+    }
+    out += '\n';
+  };
+  if (parts != KeyValueParts::kValuesOnly) add(kv.key());
+  add(kv.value());
+  return out;
 }
 
 std::string GetLines(const pb::RangeResponse& response, bool hex, KeyValueParts parts) {

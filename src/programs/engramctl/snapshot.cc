@@ -23,33 +23,6 @@ namespace {
 
 // A chunk that takes longer than this means a dead server or link.
 constexpr base::Duration kStallTimeout = std::chrono::seconds(30);
-constexpr int kBarCells = 40;
-
-// A bar on a terminal's standard error; silent otherwise, so that logs stay clean.
-class ProgressBar {
- public:
-  void Update(const client::SnapshotProgress& progress) {
-    if (isatty(STDERR_FILENO) != 1) return;
-    const uint64_t total = progress.received_bytes + progress.remaining_bytes;
-    const uint64_t percent = total == 0 ? 0 : progress.received_bytes * 100 / total;
-    if (shown_ && percent == last_percent_) return;
-    shown_ = true;
-    last_percent_ = percent;
-    const auto cells = static_cast<size_t>(percent * kBarCells / 100);
-    const std::string bar = std::string(cells, '#') + std::string(kBarCells - cells, ' ');
-    std::fprintf(stderr, "\r[%s] %3llu%% %s", bar.c_str(), static_cast<unsigned long long>(percent),
-                 HumanSize(progress.received_bytes).c_str());
-  }
-
-  void End() {
-    if (shown_) std::fputc('\n', stderr);
-    shown_ = false;
-  }
-
- private:
-  bool shown_ = false;
-  uint64_t last_percent_ = 0;
-};
 
 void Info(std::string_view message, std::string_view fields = {}) {
   LogLine("info", fmt::format("\"caller\":\"engramctl/snapshot.cc\",\"msg\":{}{}{}",
@@ -107,11 +80,9 @@ int RunSave(const Invocation& invocation) {
   const base::Duration start = base::SystemClock().Monotonic();
   const std::string endpoint_field =
       endpoints.empty() ? "" : fmt::format("\"endpoint\":{}", JsonString(endpoints[0]));
-  ProgressBar bar;
   client::SnapshotOptions options;
   if (session.command_timeout_given) options.timeout = session.command_timeout;
   options.stall_timeout = kStallTimeout;
-  options.on_progress = [&bar](const client::SnapshotProgress& progress) { bar.Update(progress); };
   options.on_file_created = [&path] {
     Info("created temporary db file", fmt::format("\"path\":{}", JsonString(path + ".part")));
   };
@@ -119,15 +90,11 @@ int RunSave(const Invocation& invocation) {
     Info("opened snapshot stream; downloading");
     Info("fetching snapshot", endpoint_field);
   };
-  options.on_read_done = [&bar] {
-    bar.End();
-    Info("completed snapshot read; closing");
-  };
+  options.on_read_done = [] { Info("completed snapshot read; closing"); };
   const absl::StatusOr<client::SnapshotResult> result =
       IsWrittenInPlace(path)
           ? SaveInPlace(*session.client, path, options)
           : client::SaveSnapshot(*session.client, base::PosixFiles(), path, options);
-  bar.End();
   if (!result.ok()) {
     // What the server refused carries its code here, unlike everywhere else.
     const absl::StatusCode code = result.status().code();

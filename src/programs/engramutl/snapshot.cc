@@ -1,9 +1,7 @@
 #include <fmt/format.h>
 #include <netdb.h>
 #include <sys/socket.h>
-#include <unistd.h>
 
-#include <cstdio>
 #include <memory>
 
 #include "base/bytes.h"
@@ -108,26 +106,10 @@ absl::StatusOr<std::string> Resolve(const std::string& host) {
   return std::string(text);
 }
 
-// Logs as etcdutl does, and draws a bar on a terminal while the database is copied.
+// Logs as etcdutl does.
 class RestoreReporter final : public snapshot::RestoreObserver {
  public:
   void Started(const snapshot::RestorePlan& plan) override { LogPlan("restoring snapshot", plan); }
-
-  void Copied(uint64_t done_bytes, uint64_t total_bytes) override {
-    if (!terminal_ || total_bytes == 0) return;
-    const int percent =
-        static_cast<int>(static_cast<double>(done_bytes) * 100 / static_cast<double>(total_bytes));
-    if (percent == drawn_percent_) return;
-    drawn_percent_ = percent;
-    constexpr int kWidth = 40;
-    const int filled = percent * kWidth / 100;
-    std::fprintf(
-        stderr, "\r[%s%s] %3d %%  %s of %s ", std::string(static_cast<size_t>(filled), '#').c_str(),
-        std::string(static_cast<size_t>(kWidth - filled), '.').c_str(), percent,
-        engramctl::HumanSize(done_bytes).c_str(), engramctl::HumanSize(total_bytes).c_str());
-    if (done_bytes == total_bytes) std::fputc('\n', stderr);
-    std::fflush(stderr);
-  }
 
   void Trimming() override { LOG_INFO("Trimming membership information from the backend..."); }
   void Bumping(int64_t latest, uint64_t amount, int64_t bumped) override {
@@ -145,20 +127,12 @@ class RestoreReporter final : public snapshot::RestoreObserver {
   }
   void Finished(const snapshot::RestorePlan& plan) override { LogPlan("restored snapshot", plan); }
 
-  // Ends a bar that an error cut short.
-  void EndLine() const {
-    if (drawn_percent_ >= 0 && drawn_percent_ < 100) std::fputc('\n', stderr);
-  }
-
  private:
   static void LogPlan(const char* message, const snapshot::RestorePlan& plan) {
     LOG_INFO(message, {"path", plan.snapshot_path}, {"wal-dir", plan.wal_dir},
              {"data-dir", plan.data_dir}, {"snap-dir", plan.snap_dir},
              {"initial-memory-map-size", plan.map_reserve_bytes});
   }
-
-  const bool terminal_ = ::isatty(STDERR_FILENO) == 1;
-  int drawn_percent_ = -1;
 };
 
 int RunRestore(const Invocation& invocation) {
@@ -189,7 +163,6 @@ int RunRestore(const Invocation& invocation) {
                          .resolve = Resolve},
                         reporter);
   if (plan.ok()) return engramctl::kExitOk;
-  reporter.EndLine();
   return FailWith(plan.status());
 }
 

@@ -5,6 +5,7 @@
 #include <optional>
 
 #include "base/bytes.h"
+#include "base/progress.h"
 #include "base/status.h"
 #include "bolt/check.h"
 #include "bolt/db.h"
@@ -39,6 +40,7 @@ class Checker {
       : files_(files), clock_(clock), options_(options) {}
 
   absl::Status CheckDbFile(const std::string& path, bool may_have_trailer) {
+    const base::Progress progress("checking");
     ASSIGN_OR_RETURN(const base::FileInfo info, files_.Stat(path));
     if (may_have_trailer) {
       const absl::StatusOr<bool> trailer = VerifyTrailer(files_, path);

@@ -2,6 +2,7 @@
 
 #include <memory>
 
+#include "base/progress.h"
 #include "base/status.h"
 #include "bolt/check.h"
 #include "bolt/compact.h"
@@ -40,7 +41,9 @@ absl::StatusOr<DefragmentSizes> CopyTo(base::Files& files, base::Clock& clock, b
                             report.findings.front());
   }
   bolt::CompactCopier copier(*tx, *copy);
+  base::Progress progress("copying");
   while (true) {
+    progress.At(copy->size_bytes(), source.in_use_bytes());
     ASSIGN_OR_RETURN(const bool done, copier.Step(kStepBytes));
     if (done) return SizesOf(*copy);
   }
@@ -52,6 +55,7 @@ absl::StatusOr<DefragmentResult> Defragment(
     base::Files& files, base::Clock& clock, const std::string& db_path, base::Duration lock_timeout,
     absl::FunctionRef<void(const DefragmentSizes&)> started) {
   RETURN_IF_ERROR(files.Stat(db_path).status());
+  const base::Progress progress("defragmenting");
   const base::Duration start = clock.Monotonic();
   ASSIGN_OR_RETURN(const std::unique_ptr<bolt::DB> source,
                    bolt::DB::Open(files, db_path,

@@ -1,11 +1,13 @@
 #include "snapshot/inspect.h"
 
 #include <algorithm>
+#include <future>
 #include <unordered_map>
 #include <unordered_set>
 #include <vector>
 
 #include "base/crc32c.h"
+#include "base/progress.h"
 #include "base/status.h"
 #include "bolt/check.h"
 #include "bolt/db.h"
@@ -38,9 +40,26 @@ absl::StatusOr<uint32_t> HashAll(const bolt::ReadTx& tx) {
   return hash;
 }
 
+absl::Status CheckPages(const bolt::ReadTx& tx, PageReleaser* releaser) {
+  const bolt::CheckReport report = bolt::Check(tx, bolt::kFindingsMax, [&] {
+    if (releaser != nullptr) releaser->OnRead(tx);
+  });
+  if (report.ok()) return absl::OkStatus();
+  std::string text =
+      fmt::format("snapshot file integrity check failed. {} errors found.", report.findings_count);
+  for (const std::string& finding : report.findings) text += "\n" + finding;
+  return absl::DataLossError(text);
+}
+
+using ReadChecked = absl::FunctionRef<absl::Status(const bolt::ReadTx&)>;
+
+absl::Status ReadNothing(const bolt::ReadTx&) { return absl::OkStatus(); }
+
+// The SHA-256 takes longer than all else, so the pages are checked and read beside it.
 absl::StatusOr<OpenedDb> OpenAndCheck(base::Files& files, base::Clock& clock,
                                       const std::string& path, const ReadOptions& options,
-                                      PageReleaser* releaser) {
+                                      PageReleaser* releaser, ReadChecked read) {
+  const base::Progress progress("checking");
   ASSIGN_OR_RETURN(const base::FileInfo info, files.Stat(path));
   if (!info.is_directory && info.size_bytes > 0) RETURN_IF_ERROR(RefuseCompressed(files, path));
   if (info.is_directory || info.size_bytes < kFileBytesMin)
@@ -53,17 +72,15 @@ absl::StatusOr<OpenedDb> OpenAndCheck(base::Files& files, base::Clock& clock,
                                               .map_reserve_bytes = 0,
                                               .lock_timeout = options.lock_timeout},
                                              clock));
-  if (options.verify_trailer) RETURN_IF_ERROR(VerifyTrailer(files, path).status());
   opened.tx = opened.db->BeginRead();
-  const bolt::CheckReport report = bolt::Check(*opened.tx, bolt::kFindingsMax, [&] {
-    if (releaser != nullptr) releaser->OnRead(*opened.tx);
+  const bool hashes = options.verify_trailer && opened.has_trailer;
+  const std::launch on_any_thread = std::launch::async | std::launch::deferred;
+  auto reading = std::async(hashes ? on_any_thread : std::launch::deferred, [&] {
+    RETURN_IF_ERROR(CheckPages(*opened.tx, releaser));
+    return read(*opened.tx);
   });
-  if (!report.ok()) {
-    std::string text = fmt::format("snapshot file integrity check failed. {} errors found.",
-                                   report.findings_count);
-    for (const std::string& finding : report.findings) text += "\n" + finding;
-    return absl::DataLossError(text);
-  }
+  if (hashes) RETURN_IF_ERROR(VerifyTrailer(files, path).status());
+  RETURN_IF_ERROR(reading.get());
   return opened;
 }
 
@@ -76,12 +93,13 @@ OpenedDb::~OpenedDb() { tx.reset(); }
 
 absl::StatusOr<OpenedDb> OpenChecked(base::Files& files, base::Clock& clock,
                                      const std::string& path, const ReadOptions& options) {
-  return OpenAndCheck(files, clock, path, options, nullptr);
+  return OpenAndCheck(files, clock, path, options, nullptr, ReadNothing);
 }
 
 absl::StatusOr<OpenedDb> OpenChecked(const std::string& path, const ReadOptions& options,
                                      PageReleaser& releaser) {
-  return OpenAndCheck(base::PosixFiles(), base::SystemClock(), path, options, &releaser);
+  return OpenAndCheck(base::PosixFiles(), base::SystemClock(), path, options, &releaser,
+                      ReadNothing);
 }
 
 absl::StatusOr<Summary> Summarize(const bolt::ReadTx& tx) {
@@ -105,9 +123,10 @@ absl::StatusOr<Summary> Summarize(const bolt::ReadTx& tx) {
 
 absl::StatusOr<Summary> Inspect(base::Files& files, base::Clock& clock, const std::string& path,
                                 const ReadOptions& options) {
-  ASSIGN_OR_RETURN(const OpenedDb opened, OpenChecked(files, clock, path, options));
-  ASSIGN_OR_RETURN(Summary summary, Summarize(*opened.tx));
-  summary.has_trailer = opened.has_trailer;
+  absl::StatusOr<Summary> summary;
+  const auto read = [&](const bolt::ReadTx& tx) { return (summary = Summarize(tx)).status(); };
+  ASSIGN_OR_RETURN(const OpenedDb opened, OpenAndCheck(files, clock, path, options, nullptr, read));
+  summary->has_trailer = opened.has_trailer;
   return summary;
 }
 
@@ -161,8 +180,12 @@ absl::StatusOr<HashKv> HashKvOf(const bolt::ReadTx& tx, int64_t revision) {
 absl::StatusOr<HashKv> HashKvOffline(base::Files& files, base::Clock& clock,
                                      const std::string& path, int64_t revision,
                                      const ReadOptions& options) {
-  ASSIGN_OR_RETURN(const OpenedDb opened, OpenChecked(files, clock, path, options));
-  return HashKvOf(*opened.tx, revision);
+  absl::StatusOr<HashKv> hash;
+  const auto read = [&](const bolt::ReadTx& tx) {
+    return (hash = HashKvOf(tx, revision)).status();
+  };
+  RETURN_IF_ERROR(OpenAndCheck(files, clock, path, options, nullptr, read).status());
+  return hash;
 }
 
 }  // namespace snapshot

@@ -25,7 +25,7 @@ struct ReadOptions {
   // How long to wait while a server or another tool has the file; 0 = forever. Then
   // DeadlineExceeded.
   base::Duration lock_timeout{0};
-  // Compare the SHA-256 at the end, where there is one, before anything else.
+  // Compare the SHA-256 at the end, where there is one. A mismatch outranks other damage.
   bool verify_trailer = true;
 };
 

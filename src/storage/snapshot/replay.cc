@@ -83,7 +83,9 @@ absl::StatusOr<std::unique_ptr<Replay>> Replay::Open(base::Files& files, base::C
   ASSIGN_OR_RETURN(replay->db_,
                    bolt::DB::Open(files, path, {.existing_only = true, .no_sync = true}, clock));
   replay->opened_ = replay->db_->BeginRead();
-  const bolt::CheckReport report = bolt::Check(*replay->opened_);
+  // Without a stored freelist, Open has made the same walk to find the free pages.
+  const bool walked = replay->opened_->meta().freelist == bolt::kNoFreelist;
+  const bolt::CheckReport report = walked ? bolt::CheckReport() : bolt::Check(*replay->opened_);
   if (!report.ok()) {
     return base::MakeStatus(absl::StatusCode::kDataLoss, "{}: {} errors found, the first: {}", path,
                             report.findings_count, report.findings.front());
@@ -163,10 +165,15 @@ absl::StatusOr<HashKv> Replay::HashAsOpened(int64_t revision) {
   return HashKvOf(*opened, revision);
 }
 
-absl::Status Replay::Finish() {
+absl::StatusOr<std::unique_ptr<bolt::ReadTx>> Replay::Complete() {
   ASSIGN_OR_RETURN(bolt::WriteBucket * alarms, tx_->CreateBucketIfMissing(kAlarmBucket));
   ASSIGN_OR_RETURN(stats_.alarms_dropped, alarms->DeleteRange("", std::nullopt));
   RETURN_IF_ERROR(Commit());
+  return db_->BeginRead();
+}
+
+absl::Status Replay::Finish() {
+  if (tx_ != nullptr) RETURN_IF_ERROR(Complete().status());
   opened_ = nullptr;
   db_ = nullptr;
   ASSIGN_OR_RETURN(const auto file, files_.Open(path_, {.write = true}));

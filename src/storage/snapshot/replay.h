@@ -81,8 +81,12 @@ class Replay {
   // Makes sure that lease `id` exists; one the file knows keeps its record.
   absl::Status EnsureLease(int64_t id, int64_t ttl_seconds);
 
-  // Drops raised alarms, commits and syncs. Nothing can be called afterwards but stats() and
-  // bounds().
+  // Drops raised alarms, commits, and returns a view of the result, which must end before Finish().
+  // No change can follow. A scratch file is complete with this.
+  absl::StatusOr<std::unique_ptr<bolt::ReadTx>> Complete();
+
+  // Completes the file if need be, closes and syncs it. Nothing can be called afterwards but
+  // stats() and bounds().
   absl::Status Finish();
   const ReplayStats& stats() const { return stats_; }
 

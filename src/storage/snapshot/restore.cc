@@ -9,8 +9,11 @@
 #include <utility>
 #include <vector>
 
+#include "base/background_consumer.h"
+#include "base/bulk_writer.h"
 #include "base/bytes.h"
 #include "base/log.h"
+#include "base/progress.h"
 #include "base/status.h"
 #include "base/wire.h"
 #include "bolt/check.h"
@@ -30,7 +33,7 @@ namespace snapshot {
 namespace {
 
 constexpr uint32_t kDirectoryMode = 0700;
-constexpr uint64_t kCopyChunkBytes = uint64_t{1} << 20;
+constexpr uint64_t kCopyChunkBytes = base::BulkWriter::kPieceBytes;
 constexpr uint32_t kConfChangeEntry = 1;
 constexpr uint64_t kRestoredTerm = 1;
 
@@ -163,7 +166,11 @@ class Restorer {
     if (options_.take_snapshot) return files_.Rename(plan_.snapshot_path, db_path_);
     ASSIGN_OR_RETURN(const auto copy,
                      files_.Open(db_path_, {.write = true, .create = true, .exclusive = true}));
+    base::Progress progress("copying");
+    base::BulkWriter writer(*copy, base::Durability::kDurable);
+    const bool hashes = trailer_.has_value() && !options_.skip_hash_check;
     base::Sha256Stream stream;
+    base::BackgroundConsumer hasher([&](std::string_view bytes) { stream.Update(bytes); });
     std::vector<char> chunk(static_cast<size_t>(std::min(db_bytes_, kCopyChunkBytes)));
     for (uint64_t at = 0; at < db_bytes_;) {
       const size_t wanted = static_cast<size_t>(std::min(db_bytes_ - at, kCopyChunkBytes));
@@ -173,14 +180,14 @@ class Restorer {
                                 "{}: the file became shorter while it was read",
                                 plan_.snapshot_path);
       }
-      stream.Update({chunk.data(), n});
-      RETURN_IF_ERROR(copy->WriteAt(at, {chunk.data(), n}));
+      if (hashes) hasher.Write({chunk.data(), n});
+      RETURN_IF_ERROR(writer.Write({chunk.data(), n}));
       at += n;
-      observer_.Copied(at, db_bytes_);
+      progress.At(at, db_bytes_);
     }
-    if (trailer_.has_value() && !options_.skip_hash_check) {
-      RETURN_IF_ERROR(CompareDigests(*trailer_, stream.Finish()));
-    }
+    RETURN_IF_ERROR(writer.Flush());
+    hasher.Finish();
+    if (hashes) RETURN_IF_ERROR(CompareDigests(*trailer_, stream.Finish()));
     return copy->Sync();
   }
 
@@ -200,6 +207,7 @@ class Restorer {
                             clock_);
     };
     auto db = open(true);
+    opened_with_checksums_ = db.ok();
     if (db.ok() && (*db)->opened().damaged_meta.has_value())
       LOG_WARN("a meta page is damaged, so the file's last commit may be missing");
     if (!absl::IsDataLoss(db.status())) return db;
@@ -230,11 +238,14 @@ class Restorer {
   // Everything of the old cluster goes, the members of the plan come; revisions are raised where
   // wanted.
   absl::Status RewriteDb() {
+    const base::Progress progress("checking");
     ASSIGN_OR_RETURN(const std::unique_ptr<bolt::DB> db, OpenDb());
     int64_t latest = 0;
     {
       const std::unique_ptr<bolt::ReadTx> tx = db->BeginRead();
-      const bolt::CheckReport report = bolt::Check(*tx);
+      // Opening it with checksums has checked the tree, though not a stored freelist.
+      const bool checked = opened_with_checksums_ && tx->meta().freelist == bolt::kNoFreelist;
+      const bolt::CheckReport report = checked ? bolt::CheckReport() : bolt::Check(*tx);
       if (!report.ok()) {
         return base::MakeStatus(absl::StatusCode::kDataLoss,
                                 "snapshot file integrity check failed. {} errors found.\n{}",
@@ -385,6 +396,7 @@ class Restorer {
   std::optional<base::Digest> trailer_;
   std::unique_ptr<base::File> lock_;
   std::vector<std::string> made_dirs_;  // deepest first
+  bool opened_with_checksums_ = false;
   bool made_build_dir_ = false;
   bool made_wal_dir_ = false;
   bool published_wal_ = false;

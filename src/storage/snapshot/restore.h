@@ -64,12 +64,11 @@ struct RestorePlan {
   std::map<uint64_t, cluster::Member> members;  // the whole new cluster, by id
 };
 
-// Told what happens, on the restoring thread, for logs and progress bars.
+// Told what happens, on the restoring thread, for logs.
 class RestoreObserver {
  public:
   virtual ~RestoreObserver() = default;
   virtual void Started(const RestorePlan&) {}
-  virtual void Copied(uint64_t /*done_bytes*/, uint64_t /*total_bytes*/) {}
   virtual void Trimming() {}
   virtual void Bumping(int64_t /*latest*/, uint64_t /*amount*/, int64_t /*bumped*/) {}
   virtual void MarkingCompacted(int64_t /*revision*/) {}

@@ -4,17 +4,36 @@
 #include <cstring>
 #include <vector>
 
+#include "base/progress.h"
 #include "base/status.h"
 
 namespace snapshot {
 namespace {
 
-constexpr uint64_t kChunkBytes = uint64_t{1} << 20;
+constexpr uint64_t kChunkBytes = uint64_t{256} << 10;  // stays in the CPU's cache
 
 std::string Decimals(const base::Digest& digest) {
   std::string out;
   for (const uint8_t byte : digest) out += fmt::format("{}{}", out.empty() ? "" : " ", byte);
   return out;
+}
+
+absl::StatusOr<base::Digest> DigestOfStart(const base::File& file, uint64_t bytes) {
+  base::Progress progress("hashing");
+  base::Sha256Stream stream;
+  std::vector<char> chunk(std::min(bytes, kChunkBytes));
+  for (uint64_t at = 0; at < bytes;) {
+    ASSIGN_OR_RETURN(const size_t n,
+                     file.ReadAt(at, chunk.data(), std::min(bytes - at, kChunkBytes)));
+    if (n == 0) {
+      return base::MakeStatus(absl::StatusCode::kDataLoss,
+                              "{}: the file became shorter while it was read", file.path());
+    }
+    stream.Update({chunk.data(), n});
+    at += n;
+    progress.At(at, bytes);
+  }
+  return stream.Finish();
 }
 
 }  // namespace
@@ -56,31 +75,20 @@ absl::Status RefuseCompressed(base::Files& files, const std::string& path) {
   return absl::OkStatus();
 }
 
-absl::StatusOr<bool> VerifyTrailer(base::Files& files, const std::string& path, Progress progress) {
+absl::StatusOr<bool> VerifyTrailer(base::Files& files, const std::string& path) {
   ASSIGN_OR_RETURN(const auto file, files.Open(path, {}));
   ASSIGN_OR_RETURN(const uint64_t size, file->Size());
   if (!HasTrailer(size)) return false;
   ASSIGN_OR_RETURN(const base::Digest expected, ReadTrailer(*file, size));
-  const uint64_t total = size - kTrailerBytes;
-  base::Sha256Stream stream;
-  std::vector<char> chunk(std::min(total, kChunkBytes));
-  for (uint64_t at = 0; at < total;) {
-    ASSIGN_OR_RETURN(const size_t n,
-                     file->ReadAt(at, chunk.data(), std::min(total - at, kChunkBytes)));
-    if (n == 0) {
-      return base::MakeStatus(absl::StatusCode::kDataLoss,
-                              "{}: the file became shorter while it was read", path);
-    }
-    stream.Update({chunk.data(), n});
-    at += n;
-    progress(at, total);
-  }
-  RETURN_IF_ERROR(CompareDigests(expected, stream.Finish()));
+  ASSIGN_OR_RETURN(const base::Digest actual, DigestOfStart(*file, size - kTrailerBytes));
+  RETURN_IF_ERROR(CompareDigests(expected, actual));
   return true;
 }
 
-absl::StatusOr<bool> VerifyTrailer(base::Files& files, const std::string& path) {
-  return VerifyTrailer(files, path, [](uint64_t, uint64_t) {});
+absl::Status AppendTrailer(base::File& file) {
+  ASSIGN_OR_RETURN(const uint64_t size, file.Size());
+  ASSIGN_OR_RETURN(const base::Digest digest, DigestOfStart(file, size));
+  return file.WriteAt(size, base::DigestBytes(digest));
 }
 
 }  // namespace snapshot

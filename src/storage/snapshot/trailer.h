@@ -1,5 +1,5 @@
 // The 32 bytes of SHA-256 behind the database in a snapshot file. Functions are blocking and safe
-// on any thread; nothing here writes.
+// on any thread.
 //
 //   | database, a multiple of 512 bytes | SHA-256 of it, 32 bytes |
 //
@@ -11,7 +11,6 @@
 #include <string>
 #include <string_view>
 
-#include "absl/functional/function_ref.h"
 #include "absl/status/status.h"
 #include "absl/status/statusor.h"
 #include "base/files.h"
@@ -34,12 +33,11 @@ absl::StatusOr<base::Digest> ReadTrailer(const base::File& file, uint64_t file_b
 // DataLoss, with the command that unpacks it, for a zip, gzip or zstd file.
 absl::Status RefuseCompressed(base::Files& files, const std::string& path);
 
-// Called with the bytes dealt with so far and in all.
-using Progress = absl::FunctionRef<void(uint64_t done_bytes, uint64_t total_bytes)>;
-
 // Compares the digest with the file's bytes. False when the file has none; DataLoss when they
 // differ; NotFound and the like when it cannot be read.
-absl::StatusOr<bool> VerifyTrailer(base::Files& files, const std::string& path, Progress progress);
 absl::StatusOr<bool> VerifyTrailer(base::Files& files, const std::string& path);
+
+// Makes a snapshot file of a bare database. Does not sync.
+absl::Status AppendTrailer(base::File& file);
 
 }  // namespace snapshot
