@@ -62,11 +62,8 @@ int RunBackup(const Invocation& invocation) {
   if (opened != kOk) return opened;
   // A member on the same machine must not be slowed down.
   if (!repository::StepBack()) Warn("cannot lower the priority of this process");
-  Progress progress(session, "snapshot");
-  const auto result = ops::Backup(
-      session.context(),
-      {.timeout = session.flags().Duration("timeout"), .on_progress = progress.Callback()});
-  progress.Clear();
+  const auto result =
+      ops::Backup(session.context(), {.timeout = session.flags().Duration("timeout")});
   if (!result.ok()) return Fail(result.status());
   Print(session, ops::ToJson(*result), [&] {
     return SnapshotText(result->taken) +

@@ -187,7 +187,6 @@ int RunRestore(const Invocation& invocation) {
   if (flags.Changed("bump-to") && flags.Bool("no-bump"))
     return Fail(kUsage, "give --bump-to or --no-bump, not both");
 
-  Progress progress(session, "fetch");
   const auto print_plan = [&](const restore::Plan& plan, const restore::Loss& loss) {
     if (session.output == Output::kTable) Emit(PlanText(plan, loss));
   };
@@ -204,11 +203,9 @@ int RunRestore(const Invocation& invocation) {
                   .unproven = flags.Bool("unproven")},
       .owner = flags.String("owner"),
       .from_store = flags.String("from"),
-      .on_plan = print_plan,
-      .on_progress = progress.Callback()};
+      .on_plan = print_plan};
   const auto result = file.empty() ? ops::Restore(session.context(), request)
                                    : ops::RestoreSnapshotFile(session.context(), request, file);
-  progress.Clear();
   if (!result.ok()) return Fail(result.status());
   const restore::Materials& restored = result->plan.materials;
   AuditRestored(

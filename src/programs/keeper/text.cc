@@ -6,6 +6,7 @@
 #include <cstdio>
 #include <utility>
 
+#include "base/progress.h"
 #include "base/status.h"
 #include "commands.h"
 #include "text/escape.h"
@@ -69,6 +70,7 @@ int Print(const Session& session, const nlohmann::json& json,
 }
 
 int Fail(int code, std::string_view text) {
+  const auto paused = base::PauseProgress();
   // The error follows the result that it refers to. main reports a failure to write.
   std::fflush(stdout);
   fmt::print(stderr, "engram-keeper: {}\n", text::EscapeLines(text));
@@ -80,9 +82,13 @@ int Fail(const absl::Status& status) {
   return Fail(ops::ExitOf(status), base::Message(status));
 }
 
-void Warn(std::string_view text) { fmt::print(stderr, "warning: {}\n", text::EscapeLines(text)); }
+void Warn(std::string_view text) {
+  const auto paused = base::PauseProgress();
+  fmt::print(stderr, "warning: {}\n", text::EscapeLines(text));
+}
 
 void Inform(std::string_view message) {
+  const auto paused = base::PauseProgress();
   fmt::print(stderr, "note: {}\n", text::EscapeLines(message));
 }
 
@@ -91,6 +97,7 @@ void PrintMessage(const ops::Message& message) {
 }
 
 void Emit(std::string_view text) {
+  const auto paused = base::PauseProgress();
   // main reports a failure to write.
   std::fwrite(text.data(), 1, text.size(), stdout);
 }

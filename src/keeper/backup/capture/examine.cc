@@ -57,11 +57,7 @@ class StateWalk {
       Close();
       current_ = revision;
     }
-    if (record.revision.tombstone || record.value.empty()) {
-      rows_.Apply(events::LiveRows::DeletionOf(record.user_key));
-    } else {
-      rows_.Put(record.user_key, record.value);
-    }
+    rows_.Apply(ChangeOf(record));
     return absl::OkStatus();
   }
   void Close() { out_.states.Append(current_, rows_.DigestAt(current_)); }
@@ -89,15 +85,14 @@ absl::Status ReadRows(const bolt::ReadTx& tx, Examination* out) {
   out->key_count = live.size();
 
   // In the order of the file, which may be larger than memory.
-  using Live = decltype(live)::value_type;
-  std::vector<const Live*> rows;
+  std::vector<std::string_view> rows;
   rows.reserve(live.size());
-  for (const Live& row : live) rows.push_back(&row);
-  std::ranges::sort(rows, {}, [](const Live* row) { return row->second.data(); });
+  for (const auto& [key, row] : live) rows.push_back(row);
+  std::ranges::sort(rows, {}, [](std::string_view row) { return row.data(); });
   std::map<std::string_view, PrefixKeys> prefixes;
-  for (const Live* row : rows) {
-    ASSIGN_OR_RETURN(const mvcc::KeyValue kv, mvcc::DecodeKeyValue(row->second));
-    PrefixKeys& keys = prefixes[TopPrefix(row->first)];
+  for (const std::string_view row : rows) {
+    ASSIGN_OR_RETURN(const mvcc::KeyValue kv, mvcc::DecodeKeyValue(row));
+    PrefixKeys& keys = prefixes[TopPrefix(kv.key)];
     ++keys.all;
     keys.leased += kv.lease != 0 ? 1 : 0;
     text::AddEncryptionPrefix(kv.value, &out->encryptions);
@@ -121,6 +116,13 @@ absl::StatusOr<uint64_t> RightsIn(const bolt::ReadTx& tx) {
 }
 
 }  // namespace
+
+events::LiveRows::Change ChangeOf(const snapshot::KeyRecord& record) {
+  // The record of a revision bump is empty.
+  return record.revision.tombstone || record.value.empty()
+             ? events::LiveRows::DeletionOf(record.user_key)
+             : events::LiveRows::PutOf(record.user_key, record.value);
+}
 
 std::string_view TopPrefix(std::string_view key) {
   size_t slash = key.find('/');

@@ -12,7 +12,9 @@
 #include "base/clock.h"
 #include "base/files.h"
 #include "capture/states.h"
+#include "events/state.h"
 #include "snapshot/inspect.h"
+#include "snapshot/records.h"
 #include "snapshot/replay.h"
 
 namespace capture {
@@ -40,6 +42,9 @@ struct ExamineOptions {
 // missing or wrong, a page is damaged, or a revision above the compacted one is missing.
 absl::StatusOr<Examination> Examine(base::Files& files, base::Clock& clock, const std::string& path,
                                     const ExamineOptions& options = {});
+
+// What a record of a db does to the live rows.
+events::LiveRows::Change ChangeOf(const snapshot::KeyRecord& record);
 
 // Counts the keys of the prefixes that are not counted apart.
 inline constexpr std::string_view kOtherPrefixes = "(other)";

@@ -6,6 +6,7 @@
 #include <optional>
 #include <thread>
 
+#include "base/cpus.h"
 #include "base/status.h"
 #include "bolt/db.h"
 #include "capture/growing_file.h"
@@ -81,12 +82,12 @@ Pace MakePace(base::Clock& clock, client::Client& member, const FullOptions& opt
 // the snapshot's digest is checked here.
 class SealingAlong {
  public:
-  SealingAlong(base::Files& files, base::Random& random, std::string to,
-               const vault::SealOptions& options, uint64_t sync_every_bytes)
+  SealingAlong(base::Files& files, base::Random& random, std::string to, vault::SealOptions options,
+               uint64_t sync_every_bytes)
       : files_(files),
         random_(random),
         to_(std::move(to)),
-        options_(options),
+        options_(std::move(options)),
         sync_every_bytes_(sync_every_bytes) {}
   ~SealingAlong() {
     if (sealing_.valid()) plain_->End(absl::CancelledError("the snapshot was not received"));
@@ -119,7 +120,7 @@ class SealingAlong {
   base::Files& files_;
   base::Random& random_;
   const std::string to_;
-  const vault::SealOptions& options_;
+  const vault::SealOptions options_;
   const uint64_t sync_every_bytes_;
   std::optional<GrowingFile> plain_;
   std::future<absl::StatusOr<vault::Sealed>> sealing_;
@@ -204,7 +205,10 @@ absl::StatusOr<Full> TakeFull(Cluster& cluster, base::Files& files, base::Clock&
   // Sealed while it comes: what turns out damaged is thrown away.
   Scratch sealed(files, options.sealed_path);
   const uint64_t sync_every_bytes = paced ? kSyncBytes : 0;
-  SealingAlong sealing(files, random, sealed.path(), options.seal, sync_every_bytes);
+  // Only a snapshot that is waited for may take the cores from a member beside it.
+  const unsigned threads = IsUrgent(options) ? base::UsableCpus() : 1;
+  SealingAlong sealing(files, random, sealed.path(), vault::ForSnapshot(options.seal, threads),
+                       sync_every_bytes);
   absl::Status sealing_began;
   const base::Duration began = clock.Monotonic();
   std::optional<base::Duration> first_byte;
@@ -218,7 +222,6 @@ absl::StatusOr<Full> TakeFull(Cluster& cluster, base::Files& files, base::Clock&
            [&](const client::SnapshotProgress& progress) {
              // The view was pinned before the first byte left.
              if (!first_byte.has_value()) first_byte = clock.Wall();
-             sealing.Grow(progress.received_bytes);
              pace.At(progress.received_bytes, IsUrgent(options));
              full.yielded |= yields && pace.bytes_per_second() > 0;
              if (options.on_progress) {
@@ -226,6 +229,7 @@ absl::StatusOr<Full> TakeFull(Cluster& cluster, base::Files& files, base::Clock&
              }
            },
        .may_go_on = may_go_on,
+       .on_written = [&](uint64_t bytes) { sealing.Grow(bytes); },
        .on_file_created = [&] { sealing_began = sealing.Begin(snapshot.path() + ".part"); }});
   RETURN_IF_ERROR(base::Annotate(saved.status(), full.member.endpoint));
   RETURN_IF_ERROR(sealing_began);

@@ -1,28 +1,21 @@
 #include "capture/sealed_file.h"
 
+#include "base/bulk_writer.h"
 #include "base/sha256.h"
 #include "base/status.h"
 
 namespace capture {
 namespace {
 
-class SyncingSink final : public vault::Sink {
+class SpoolSink final : public vault::Sink {
  public:
-  SyncingSink(base::File& file, uint64_t every_bytes)
-      : file_(file), sink_(file), every_bytes_(every_bytes) {}
-  absl::Status Write(std::string_view data) override {
-    RETURN_IF_ERROR(sink_.Write(data));
-    if (every_bytes_ == 0 || sink_.offset() - synced_ < every_bytes_) return absl::OkStatus();
-    synced_ = sink_.offset();
-    return file_.Sync();
-  }
-  absl::Status Finish() override { return sink_.Finish(); }
+  SpoolSink(base::File& file, uint64_t sync_every_bytes)
+      : writer_(file, base::Durability::kDurable, sync_every_bytes) {}
+  absl::Status Write(std::string_view data) override { return writer_.Write(data); }
+  absl::Status Finish() override { return writer_.Flush(); }
 
  private:
-  base::File& file_;
-  vault::FileSink sink_;
-  const uint64_t every_bytes_;
-  uint64_t synced_ = 0;
+  base::BulkWriter writer_;
 };
 
 }  // namespace
@@ -33,7 +26,7 @@ absl::StatusOr<vault::Sealed> SealFile(base::Files& files, base::Random& random,
                                        uint64_t sync_every_bytes) {
   ASSIGN_OR_RETURN(const auto file,
                    files.Open(path, {.write = true, .create = true, .truncate = true}));
-  SyncingSink sink(*file, sync_every_bytes);
+  SpoolSink sink(*file, sync_every_bytes);
   ASSIGN_OR_RETURN(const auto sealing, vault::SealingSink::Open(options, random, sink));
   RETURN_IF_ERROR(fill(*sealing));
   RETURN_IF_ERROR(sealing->Finish());

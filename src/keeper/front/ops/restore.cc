@@ -52,7 +52,7 @@ absl::StatusOr<RestoreResult> Restore(const Context& context, const RestoreReque
 
   RecordingFetcher fetcher(context, backups, sources);
   auto report = restore::Run(context.env.files, context.env.clock, context.env.random, fetcher,
-                             result.plan, options, {.fetched = request.on_progress});
+                             result.plan, options, {});
   if (!report.ok()) {
     // With --from, another store may well have what this one lacks.
     if (!request.from_store.empty() || restore::IsUnproven(report.status()))

@@ -22,7 +22,6 @@ struct RestoreRequest {
   std::string from_store;    // empty: any
   // Called before anything is fetched. May be empty.
   std::function<void(const restore::Plan&, const restore::Loss&)> on_plan;
-  OnProgress on_progress;
 };
 struct RestoreResult {
   restore::Plan plan;

@@ -1,27 +1,16 @@
 #include "ops/snapshot_file.h"
 
-#include <cstdint>
-#include <vector>
-
-#include "base/sha256.h"
 #include "base/status.h"
 #include "ops/host.h"
 #include "restore/destination.h"
+#include "snapshot/trailer.h"
 
 namespace ops {
 
 absl::Status PublishSnapshotFile(base::Files& files, const std::string& db_path,
                                  const std::string& path) {
   ASSIGN_OR_RETURN(const auto file, files.Open(db_path, {.write = true}));
-  base::Sha256Stream digest;
-  std::vector<char> chunk(size_t{1} << 20);
-  uint64_t size = 0;
-  for (size_t n = 1; n > 0; size += n) {
-    ASSIGN_OR_RETURN(n, file->ReadAt(size, chunk.data(), chunk.size()));
-    digest.Update({chunk.data(), n});
-  }
-  const base::Digest trailer = digest.Finish();
-  RETURN_IF_ERROR(file->WriteAt(size, base::DigestBytes(trailer)));
+  RETURN_IF_ERROR(snapshot::AppendTrailer(*file));
   RETURN_IF_ERROR(file->Sync());
   RETURN_IF_ERROR(files.RenameNew(db_path, path));
   return files.SyncDirectory(base::DirName(path));

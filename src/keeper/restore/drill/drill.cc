@@ -11,6 +11,7 @@
 #include <utility>
 
 #include "absl/functional/function_ref.h"
+#include "base/progress.h"
 #include "base/status.h"
 #include "bundle/check.h"
 #include "bundle/contents.h"
@@ -107,6 +108,7 @@ class Drill {
 
   bool Do(const std::string& name, const std::string& finding,
           const std::function<absl::StatusOr<std::string>()>& phase) {
+    const base::Progress progress(name);
     const base::Duration began = clock_.Monotonic();
     const absl::StatusOr<std::string> seen = phase();
     Phase done{.name = name, .took = clock_.Monotonic() - began, .passed = seen.ok()};

@@ -17,7 +17,8 @@
 namespace drill {
 namespace {
 
-constexpr base::Duration kServerPoll = std::chrono::milliseconds(50);
+constexpr base::Duration kServerPoll = std::chrono::milliseconds(10);
+constexpr base::Duration kStatusTimeout = std::chrono::milliseconds(200);
 constexpr uint64_t kAmpleQuotaBytes = uint64_t{16} << 30;
 constexpr size_t kLineBytesMax = 300;
 
@@ -90,7 +91,7 @@ absl::StatusOr<std::unique_ptr<RestoredServer>> RestoredServer::Start(
       return base::MakeStatus(absl::StatusCode::kUnavailable, "{} {}: {}", program, how,
                               LastLine(files, log_path));
     }
-    const auto status = server->client_->Call(client::kStatus, {}, {.timeout = kServerPoll * 4});
+    const auto status = server->client_->Call(client::kStatus, {}, {.timeout = kStatusTimeout});
     if (status.ok() && status->leader() != 0 && status->errors().empty()) {
       server->version_ = status->version();
       return server;

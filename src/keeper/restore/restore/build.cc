@@ -12,14 +12,19 @@
 #include <variant>
 
 #include "absl/functional/function_ref.h"
+#include "base/progress.h"
 #include "base/status.h"
+#include "bolt/db.h"
+#include "capture/examine.h"
 #include "catalog/breaks.h"
 #include "catalog/plan.h"
 #include "catalog/recordings.h"
 #include "events/segment.h"
+#include "events/state.h"
 #include "ledger/copies.h"
 #include "mvcc/key_value.h"
 #include "restore/states.h"
+#include "snapshot/records.h"
 #include "text/format.h"
 
 namespace restore {
@@ -34,16 +39,27 @@ constexpr size_t kMismatchesMax = 6;
 
 enum class Check { kDigest, kNone };
 
+absl::StatusOr<uint64_t> StateOfView(const bolt::ReadTx& tx, int64_t revision) {
+  events::LiveRows rows;
+  RETURN_IF_ERROR(snapshot::ForEachRecord(tx, [&](const snapshot::KeyRecord& record) {
+    rows.Apply(capture::ChangeOf(record));
+    return absl::OkStatus();
+  }));
+  return rows.DigestAt(revision);
+}
+
 class Builder {
  public:
   Builder(base::Files& files, base::Clock& clock, repository::Fetcher& fetcher,
-          const Materials& materials, std::string path, const BuildObserver& observer, Check check)
+          const Materials& materials, std::string path, const BuildObserver& observer, Check check,
+          base::Durability durability)
       : files_(files),
         clock_(clock),
         fetcher_(fetcher),
         materials_(materials),
         observer_(observer),
         check_(check),
+        durability_(durability),
         recorded_(materials.expected.state) {
     built_.path = std::move(path);
     built_.base = materials.base.name;
@@ -90,10 +106,13 @@ class Builder {
     for (const catalog::Object& segment : materials_.segments) fetcher_.Expect(segment);
     RETURN_IF_ERROR(Fetched(materials_.base, FetchBase()));
     built_.fetch_time = clock_.Monotonic() - began;
-    if (check_ == Check::kNone) return ReplayRows();
-    RETURN_IF_ERROR(CheckBaseState());
-    RETURN_IF_ERROR(ReplayRows());
-    return CheckState();
+    if (check_ == Check::kDigest) RETURN_IF_ERROR(CheckBaseState());
+    return ReplayAndCheck();
+  }
+
+  void TellFetched(uint64_t bytes) {
+    progress_.At(bytes, total_bytes_);
+    if (observer_.fetched) observer_.fetched(bytes, total_bytes_);
   }
 
   // Below its own revision and before segments without digests, it is all that can be checked.
@@ -102,10 +121,12 @@ class Builder {
     const bool only_check = materials_.segments.empty() ? materials_.revision < full.last_revision
                                                         : materials_.segments.back().run == 0;
     if (full.state == 0 || recorded_ != 0 || !only_check) return absl::OkStatus();
-    return Compare(full.last_revision, full.state);
+    ASSIGN_OR_RETURN(const auto db,
+                     bolt::DB::Open(files_, built_.path, {.read_only = true}, clock_));
+    return Compare(*db->BeginRead(), full.last_revision, full.state);
   }
 
-  absl::Status CheckState() {
+  absl::Status CheckState(const bolt::ReadTx& built) {
     const uint64_t last_run = materials_.segments.empty() ? 0 : materials_.segments.back().run;
     if (recorded_ == 0 && materials_.revision == materials_.base.last_revision)
       recorded_ = materials_.base.state;
@@ -125,15 +146,14 @@ class Builder {
           "proof failed: nothing shows that revision {} had this content at that time",
           materials_.revision));
     }
-    const absl::Status same = Compare(materials_.revision, recorded_);
+    const absl::Status same = Compare(built, materials_.revision, recorded_);
     mismatch_ = kUnproven.IsOn(same);
     return same;
   }
 
-  absl::Status Compare(int64_t revision, uint64_t recorded) {
-    const base::Duration began = clock_.Monotonic();
-    ASSIGN_OR_RETURN(const uint64_t state, StateOfDb(files_, clock_, built_.path, revision));
-    built_.proof_time += clock_.Monotonic() - began;
+  absl::Status Compare(const bolt::ReadTx& tx, int64_t revision, uint64_t recorded) {
+    const base::Progress progress("checking");
+    ASSIGN_OR_RETURN(const uint64_t state, StateOfView(tx, revision));
     if (state != recorded) {
       return kUnproven.On(base::MakeStatus(
           absl::StatusCode::kDataLoss,
@@ -150,15 +170,13 @@ class Builder {
     return fetcher_.Fetch(materials_.base, [&]() -> absl::StatusOr<std::unique_ptr<vault::Sink>> {
       ASSIGN_OR_RETURN(auto file,
                        files_.Open(built_.path, {.write = true, .create = true, .truncate = true}));
-      return std::make_unique<repository::OwnFileSink>(std::move(file), [this](uint64_t bytes) {
-        if (observer_.fetched) observer_.fetched(bytes, total_bytes_);
-      });
+      return std::make_unique<repository::OwnFileSink>(
+          std::move(file), [this](uint64_t bytes) { TellFetched(bytes); }, durability_);
     });
   }
 
   // Compares the base's HashKV with the newest one that the log states of it.
   absl::Status Prove(snapshot::Replay& replay) {
-    const base::Duration began = clock_.Monotonic();
     const catalog::Proof* stated = nullptr;
     for (const catalog::Proof& proof : materials_.base.proofs) {
       if (proof.method == catalog::Proof::Method::kHashOfFile ||
@@ -178,11 +196,10 @@ class Builder {
     }
     built_.proof =
         HashProof{.revision = stated->to, .compact_revision = compact, .hash = hash.hash};
-    built_.proof_time += clock_.Monotonic() - began;
     return absl::OkStatus();
   }
 
-  absl::Status ReplayRows() {
+  absl::Status ReplayAndCheck() {
     const base::Duration began = clock_.Monotonic();
     ASSIGN_OR_RETURN(const auto replay, snapshot::Replay::Open(files_, clock_, built_.path));
     if (replay->bounds().revision != materials_.base.last_revision ||
@@ -199,14 +216,25 @@ class Builder {
           replay->LeaveOutAfter(materials_.revision, materials_.lease_ttl_default_seconds));
     }
     RETURN_IF_ERROR(ReplaySegments(*replay));
-    RETURN_IF_ERROR(proven.get());
     if (replay->bounds().revision != materials_.revision) {
+      RETURN_IF_ERROR(proven.get());
       return base::MakeStatus(absl::StatusCode::kDataLoss,
                               "the segments end at revision {}, before {}",
                               replay->bounds().revision, materials_.revision);
     }
-    RETURN_IF_ERROR(replay->Finish());
-    built_.replay_time = clock_.Monotonic() - began;
+    ASSIGN_OR_RETURN(std::unique_ptr<bolt::ReadTx> result, replay->Complete());
+    const base::Duration replayed = clock_.Monotonic();
+    built_.replay_time = replayed - began;
+
+    // Both read every row, side by side. A snapshot that fails its own proof is no mismatch.
+    const absl::Status same = check_ == Check::kDigest ? CheckState(*result) : absl::OkStatus();
+    result = nullptr;
+    const absl::Status hashed = proven.get();
+    mismatch_ = mismatch_ && hashed.ok();
+    RETURN_IF_ERROR(hashed);
+    RETURN_IF_ERROR(same);
+    built_.proof_time = clock_.Monotonic() - replayed;
+    if (durability_ == base::Durability::kDurable) RETURN_IF_ERROR(replay->Finish());
     built_.bounds = replay->bounds();
     built_.replay = replay->stats();
     if (built_.replay.alarms_dropped > 0) {
@@ -235,7 +263,7 @@ class Builder {
       RETURN_IF_ERROR(Fetched(segment, bytes.status()));
       RETURN_IF_ERROR(base::Annotate(ReplaySegment(replay, segment, *bytes), segment.name));
       done += segment.plain_bytes;
-      if (observer_.fetched) observer_.fetched(done, total_bytes_);
+      TellFetched(done);
       if (observer_.replayed) observer_.replayed(replay.stats().rows_added);
     }
     return absl::OkStatus();
@@ -296,6 +324,8 @@ class Builder {
   const Materials& materials_;
   const BuildObserver& observer_;
   const Check check_;
+  const base::Durability durability_;
+  base::Progress progress_{"fetching"};
   uint64_t recorded_;  // the digest of the revision wanted; 0: none is known yet
   bool mismatch_ = false;
   uint64_t total_bytes_ = 0;
@@ -378,7 +408,7 @@ absl::Status WithNearestPoint(const absl::Status& failure, const catalog::Invent
 absl::StatusOr<BuiltDb> BuildFromAny(base::Files& files, base::Clock& clock,
                                      repository::Fetcher& fetcher, Materials wanted,
                                      const std::string& path, const BuildObserver& observer,
-                                     Check check) {
+                                     Check check, base::Durability durability) {
   std::optional<Materials> other;
   std::optional<ledger::Catalog> known;
   bool in_doubt = !wanted.base.suspect.empty();
@@ -387,7 +417,7 @@ absl::StatusOr<BuiltDb> BuildFromAny(base::Files& files, base::Clock& clock,
   absl::Status first_failure;
   for (int attempt = 1;; ++attempt) {
     const Materials& tried = other.has_value() ? *other : wanted;
-    Builder builder(files, clock, fetcher, tried, path, observer, check);
+    Builder builder(files, clock, fetcher, tried, path, observer, check, durability);
     absl::StatusOr<BuiltDb> built = builder.Run();
     if (built.ok()) built->notes.insert(built->notes.begin(), notes.begin(), notes.end());
     if (built.ok() || (builder.unreadable() == nullptr && !builder.mismatch())) return built;
@@ -474,19 +504,27 @@ std::string BuiltDb::ProofText() const {
 
 absl::StatusOr<VerifiedDb> BuildDb(base::Files& files, base::Clock& clock,
                                    repository::Fetcher& fetcher, const Materials& materials,
-                                   const std::string& path, const BuildObserver& observer) {
-  ASSIGN_OR_RETURN(BuiltDb built,
-                   BuildFromAny(files, clock, fetcher, materials, path, observer, Check::kDigest));
+                                   const std::string& path, const BuildObserver& observer,
+                                   base::Durability durability) {
+  ASSIGN_OR_RETURN(BuiltDb built, BuildFromAny(files, clock, fetcher, materials, path, observer,
+                                               Check::kDigest, durability));
   return VerifiedDb(std::move(built));
 }
 
 absl::StatusOr<BuiltDb> BuildUnproven(base::Files& files, base::Clock& clock,
                                       repository::Fetcher& fetcher, const Materials& materials,
                                       const std::string& path, const BuildObserver& observer) {
-  absl::StatusOr<BuiltDb> built =
-      BuildFromAny(files, clock, fetcher, materials, path, observer, Check::kDigest);
+  absl::StatusOr<BuiltDb> built = BuildFromAny(files, clock, fetcher, materials, path, observer,
+                                               Check::kDigest, base::Durability::kDurable);
   if (!kUnproven.IsOn(built.status())) return built;
-  return BuildFromAny(files, clock, fetcher, materials, path, observer, Check::kNone);
+  return BuildFromAny(files, clock, fetcher, materials, path, observer, Check::kNone,
+                      base::Durability::kDurable);
+}
+
+absl::StatusOr<uint64_t> StateOfDb(base::Files& files, base::Clock& clock, const std::string& path,
+                                   int64_t revision) {
+  ASSIGN_OR_RETURN(const auto db, bolt::DB::Open(files, path, {.read_only = true}, clock));
+  return StateOfView(*db->BeginRead(), revision);
 }
 
 absl::Status CheckFitToServe(const BuiltDb& built) {

@@ -12,6 +12,7 @@
 #include <vector>
 
 #include "absl/status/statusor.h"
+#include "base/bulk_writer.h"
 #include "base/clock.h"
 #include "base/files.h"
 #include "base/status_mark.h"
@@ -84,7 +85,8 @@ class VerifiedDb : public BuiltDb {
   friend absl::StatusOr<VerifiedDb> BuildDb(base::Files& files, base::Clock& clock,
                                             repository::Fetcher& fetcher,
                                             const Materials& materials, const std::string& path,
-                                            const BuildObserver& observer);
+                                            const BuildObserver& observer,
+                                            base::Durability durability);
 };
 
 // Builds `path`, and ends by computing its digest. Where that is not the recorded one, or no store
@@ -94,13 +96,18 @@ class VerifiedDb : public BuiltDb {
 // digest. The file is removed then.
 absl::StatusOr<VerifiedDb> BuildDb(base::Files& files, base::Clock& clock,
                                    repository::Fetcher& fetcher, const Materials& materials,
-                                   const std::string& path, const BuildObserver& observer);
+                                   const std::string& path, const BuildObserver& observer,
+                                   base::Durability durability = base::Durability::kDurable);
 
 // For --unproven: as BuildDb, but where only the digest stands in the way, the db is built without
 // that check.
 absl::StatusOr<BuiltDb> BuildUnproven(base::Files& files, base::Clock& clock,
                                       repository::Fetcher& fetcher, const Materials& materials,
                                       const std::string& path, const BuildObserver& observer);
+
+// Computes the digest of the newest state in a db file, which is that of `revision`.
+absl::StatusOr<uint64_t> StateOfDb(base::Files& files, base::Clock& clock, const std::string& path,
+                                   int64_t revision);
 
 // Fails, marked kUnproven, unless a cluster may be started on the db without asking anybody.
 absl::Status CheckFitToServe(const BuiltDb& built);

@@ -5,11 +5,8 @@
 #include <utility>
 
 #include "base/status.h"
-#include "bolt/db.h"
 #include "catalog/coverage.h"
 #include "events/segment.h"
-#include "events/state.h"
-#include "snapshot/records.h"
 
 namespace restore {
 namespace {
@@ -79,21 +76,6 @@ absl::StatusOr<std::vector<RecordedStates::Revision>> ReadRevisions(
 }
 
 }  // namespace
-
-absl::StatusOr<uint64_t> StateOfDb(base::Files& files, base::Clock& clock, const std::string& path,
-                                   int64_t revision) {
-  ASSIGN_OR_RETURN(const auto db, bolt::DB::Open(files, path, {.read_only = true}, clock));
-  events::LiveRows rows;
-  RETURN_IF_ERROR(snapshot::ForEachRecord(*db->BeginRead(), [&](const snapshot::KeyRecord& record) {
-    if (record.revision.tombstone || record.value.empty()) {
-      rows.Apply(events::LiveRows::DeletionOf(record.user_key));
-    } else {
-      rows.Put(record.user_key, record.value);
-    }
-    return absl::OkStatus();
-  }));
-  return rows.DigestAt(revision);
-}
 
 bool RecordedStates::IsInside(const catalog::Object& object, int64_t revision) const {
   return object.kind == catalog::Kind::kSegment && object.state != 0 &&

@@ -39,7 +39,7 @@ class HistoriesTest : public StoredBackupTest {
     events::LiveRows rows;
     const auto db = snapshot::OpenChecked(files_, base::SystemClock(), "/golden.db", {});
     EXPECT_OK(snapshot::ForEachRecord(*db->tx, [&](const snapshot::KeyRecord& row) {
-      row.revision.tombstone ? rows.Delete(row.user_key) : rows.Put(row.user_key, row.value);
+      row.revision.tombstone ? rows.Erase(row.user_key) : rows.Put(row.user_key, row.value);
       return absl::OkStatus();
     }));
     for (size_t i = 0; i < history.size(); ++i) {

@@ -30,7 +30,7 @@ class LiveRows {
 
   void Apply(const Change& change);
   void Put(std::string_view key, std::string_view key_value) { Apply(PutOf(key, key_value)); }
-  void Delete(std::string_view key) { Apply(DeletionOf(key)); }
+  void Erase(std::string_view key) { Apply(DeletionOf(key)); }
 
   // Never 0.
   StateDigest DigestAt(int64_t revision) const;

@@ -40,7 +40,7 @@ TEST(LiveRows, TakeAtMost32BytesAKey) {
   const size_t fixed = rows.memory_bytes();
   for (size_t i = 0; i < kKeys; ++i) rows.Put(std::to_string(i), "row");
   EXPECT_LE(rows.memory_bytes() - fixed, 32 * rows.size());
-  for (size_t i = 0; i < kKeys / 2; ++i) rows.Delete(std::to_string(i));
+  for (size_t i = 0; i < kKeys / 2; ++i) rows.Erase(std::to_string(i));
   EXPECT_EQ(rows.size(), kKeys / 2 + 1);
   EXPECT_LE(rows.memory_bytes() - fixed, 32 * rows.size());
 }

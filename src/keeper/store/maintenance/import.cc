@@ -12,6 +12,7 @@
 
 #include "base/bytes.h"
 #include "base/check.h"
+#include "base/cpus.h"
 #include "base/status.h"
 #include "base/time_text.h"
 #include "capture/examine.h"
@@ -192,7 +193,8 @@ absl::StatusOr<ImportResult> ImportSnapshot(repository::Environment env,
     return vault::Copy(source, sink).status();
   };
   ASSIGN_OR_RETURN(const vault::Sealed sealed,
-                   capture::SealFile(env.files, env.random, sealed_path, keys.seal, fill));
+                   capture::SealFile(env.files, env.random, sealed_path,
+                                     vault::ForSnapshot(keys.seal, base::UsableCpus()), fill));
   capture::SetSealed(sealed, &object);
   RETURN_IF_ERROR(depot->Submit(object, sealed_path));
   RETURN_IF_ERROR(depot->WaitStored(object.name, 0, timeout));

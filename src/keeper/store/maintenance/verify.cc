@@ -27,6 +27,7 @@ absl::Status OpenDeep(base::Clock& clock, const ledger::ReadableStore& store,
                       const catalog::Object& object,
                       const std::vector<vault::Identity>& identities) {
   repository::Fetcher fetcher(clock, {store}, identities);
+  fetcher.HashPlainSnapshots();
   if (object.kind == catalog::Kind::kSegment) {
     ASSIGN_OR_RETURN(const std::string bytes, fetcher.FetchBytes(object));
     if (!fetcher.bad_copies().empty()) return fetcher.bad_copies().front().why;

@@ -43,8 +43,9 @@ absl::Status Fetcher::FetchFrom(const ledger::ReadableStore& from, const catalog
       !base::ParseDigest(object.stored_sha256, &*options.stored_sha256)) {
     return absl::DataLossError("it has no recorded checksums");
   }
-  stores::ObjectSource source(*from.store, extent.name, object.stored_bytes, deadline, kPieceBytes,
-                              extent.offset);
+  if (object.kind == catalog::Kind::kFull && !hashes_plain_snapshots_) options.plain_sha256.reset();
+  stores::ObjectSource source(*from.store, extent.name, object.stored_bytes, deadline,
+                              stores::ReadAhead::PieceBytesOf(object.stored_bytes), extent.offset);
   const auto opening = vault::OpeningSource::Open(options, identities_, source);
   if (absl::IsPermissionDenied(opening.status())) {
     // A header in which a bit fell looks like one that was made for others.
@@ -52,7 +53,12 @@ absl::Status Fetcher::FetchFrom(const ledger::ReadableStore& from, const catalog
     *wrong_key = true;
   }
   RETURN_IF_ERROR(opening.status());
-  RETURN_IF_ERROR(vault::Copy(**opening, to).status());
+  RETURN_IF_ERROR((*opening)->CopyTo(to));
+  if ((*opening)->plain_bytes() != object.plain_bytes) {
+    return base::MakeStatus(absl::StatusCode::kDataLoss,
+                            "it unpacks to {} bytes where {} were recorded",
+                            (*opening)->plain_bytes(), object.plain_bytes);
+  }
   return to.Finish();
 }
 

@@ -12,6 +12,7 @@
 #include "absl/functional/function_ref.h"
 #include "absl/status/status.h"
 #include "absl/status/statusor.h"
+#include "base/bulk_writer.h"
 #include "base/clock.h"
 #include "base/files.h"
 #include "base/status.h"
@@ -25,21 +26,23 @@ namespace repository {
 
 using ledger::BadCopy;
 
-// A sink that owns the file it writes.
+// A sink that owns the file it writes, which is whole after Finish. `wrote` may be empty.
 class OwnFileSink final : public vault::Sink {
  public:
-  OwnFileSink(std::unique_ptr<base::File> file, std::function<void(uint64_t)> wrote)
-      : file_(std::move(file)), sink_(*file_), wrote_(std::move(wrote)) {}
-  absl::Status Write(std::string_view data) override {
-    RETURN_IF_ERROR(sink_.Write(data));
-    if (wrote_) wrote_(sink_.offset());
-    return absl::OkStatus();
-  }
-  absl::Status Finish() override { return sink_.Finish(); }
+  OwnFileSink(std::unique_ptr<base::File> file, std::function<void(uint64_t)> wrote,
+              base::Durability durability = base::Durability::kScratch)
+      : file_(std::move(file)), writer_(*file_, durability), wrote_(std::move(wrote)) {}
+  absl::Status Write(std::string_view data) override { return Told(writer_.Write(data)); }
+  absl::Status Finish() override { return Told(writer_.Flush()); }
 
  private:
+  absl::Status Told(absl::Status written) {
+    if (written.ok() && wrote_) wrote_(writer_.written_bytes());
+    return written;
+  }
+
   const std::unique_ptr<base::File> file_;
-  vault::FileSink sink_;
+  base::BulkWriter writer_;
   const std::function<void(uint64_t)> wrote_;
 };
 
@@ -67,8 +70,12 @@ class Fetcher {
     for (const catalog::Piece& piece : pieces) Expect(*piece.segment);
   }
 
+  // The signed digest of a snapshot's stored bytes determines its plain bytes, so a reader does not
+  // hash those. After this call, which precedes all fetching, it does: for a check of the writer.
+  void HashPlainSnapshots() { hashes_plain_snapshots_ = true; }
+
   // A stage for each attempt: `make` is called for every store that is tried and begins anew. The
-  // plain bytes are right only if Fetch returns OK: both digests and the length are those that the
+  // plain bytes are right only if Fetch returns OK: the digests and the length are those that the
   // log states, and an object that should be encrypted is. Errors: PermissionDenied when no
   // identity opens it; DataLoss when every copy is damaged; Unavailable when no store answers;
   // Aborted when retention deleted it meanwhile, and there is another way to the same point.
@@ -111,6 +118,7 @@ class Fetcher {
   const std::vector<vault::Identity> identities_;
   const Reload reload_;
   const std::function<void(const std::string&)> warn_;
+  bool hashes_plain_snapshots_ = false;
   std::mutex reload_mutex_;  // of what follows; held while the logs are read again
   uint64_t reloads_ = 0;
   std::map<std::string, catalog::Object> stated_;  // by their first names, since the last reload

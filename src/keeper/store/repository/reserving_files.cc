@@ -5,12 +5,13 @@
 #include <algorithm>
 #include <utility>
 
+#include "base/page_cache.h"
 #include "base/status.h"
 
 namespace repository {
 namespace {
 
-class ReservingFile final : public base::File {
+class ReservingFile final : public base::File, public base::CachedFile {
  public:
   ReservingFile(std::unique_ptr<base::File> file, base::Files& real, uint64_t reserve_bytes)
       : file_(std::move(file)),
@@ -44,6 +45,15 @@ class ReservingFile final : public base::File {
   }
   absl::StatusOr<bool> TryLock(base::LockKind kind) override { return file_->TryLock(kind); }
   absl::StatusOr<bool> IsInPlace() const override { return file_->IsInPlace(); }
+  absl::StatusOr<size_t> ReadDeviceAt(uint64_t offset, char* out, size_t n) const override {
+    return base::ReadFromDevice(*file_, offset, out, n);
+  }
+  absl::Status StartWriteback(uint64_t offset, uint64_t bytes) override {
+    return base::StartWriteback(*file_, offset, bytes);
+  }
+  void ReadAhead(uint64_t offset, uint64_t bytes) const override {
+    base::ReadAhead(*file_, offset, bytes);
+  }
 
  private:
   absl::Status MayGrowTo(uint64_t end) const {

@@ -42,8 +42,12 @@ void ReadAhead::ExpectRange(const std::string& name, uint64_t offset, uint64_t b
       return;
     }
   }
-  for (uint64_t at = 0; at < bytes; at += kRequestBytesMax) {
-    Add({.name = name, .offset = offset + at, .bytes = std::min(bytes - at, kRequestBytesMax)});
+  const uint64_t step = PieceBytesOf(bytes);
+  for (uint64_t at = 0; at < bytes; at += step) {
+    Add({.name = name,
+         .offset = offset + at,
+         .bytes = std::min(bytes - at, step),
+         .part = bytes > step});
   }
 }
 
@@ -75,7 +79,7 @@ void ReadAhead::StartFrom(size_t first, base::Duration timeout) {
   for (size_t i = first; i < std::min(requests_.size(), first + kRequestsAheadMax); ++i) {
     Request& request = requests_[i];
     if (request.started || request.failed) continue;
-    while (held_bytes_ + request.bytes > kHeldBytesMax) {
+    while (held_bytes_ + request.bytes > (request.part ? kHeldPartsBytesMax : kHeldBytesMax)) {
       if (!Evict(first, i)) return;
     }
     request.started = true;

@@ -22,6 +22,10 @@ class ReadAhead final : public Decorator {
  public:
   static constexpr uint64_t kRequestBytesMax = uint64_t{4} << 20;
   static constexpr uint64_t kHeldBytesMax = uint64_t{24} << 20;
+  // A range that is longer than one request comes in smaller ones, and more of it may be held: each
+  // connection to a bucket is slow, so all that the store allows have to be busy.
+  static constexpr uint64_t kPartBytes = uint64_t{2} << 20;
+  static constexpr uint64_t kHeldPartsBytesMax = uint64_t{48} << 20;
   static constexpr size_t kRequestsAheadMax = 64;
 
   // `clock` outlives it.
@@ -32,8 +36,11 @@ class ReadAhead final : public Decorator {
   // gains nothing from parallel calls is never read ahead.
   // A whole object of `bytes` at most. Its Stat is served too.
   void ExpectObject(const std::string& name, uint64_t bytes);
-  // Adjacent ranges share a request. A long one should be read in pieces of kRequestBytesMax.
+  // Adjacent ranges share a request. A long one should be read in pieces of PieceBytesOf.
   void ExpectRange(const std::string& name, uint64_t offset, uint64_t bytes);
+  static constexpr uint64_t PieceBytesOf(uint64_t range_bytes) {
+    return range_bytes > kRequestBytesMax ? kPartBytes : kRequestBytesMax;
+  }
 
   absl::Status Get(std::string_view name, uint64_t offset, uint64_t length, vault::Sink& sink,
                    const Deadline& deadline) override;
@@ -46,6 +53,7 @@ class ReadAhead final : public Decorator {
     uint64_t offset = 0;
     uint64_t bytes = 0;
     bool whole = false;
+    bool part = false;     // of a long range
     bool started = false;  // it is among `held_`
     bool failed = false;   // a reader has seen that, and later ones call the store
     base::Duration timeout{0};

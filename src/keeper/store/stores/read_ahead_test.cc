@@ -66,6 +66,22 @@ TEST_F(ReadAheadTest, HoldsNoMoreThanItsLimit) {
   EXPECT_GT(store_->gets, 20);
 }
 
+TEST_F(ReadAheadTest, ALargeObjectComesInPartsThatAreRequestedAhead) {
+  constexpr uint64_t kAhead = ReadAhead::kHeldPartsBytesMax / ReadAhead::kPartBytes;
+  std::string bytes((kAhead + 2) * ReadAhead::kPartBytes + 1, 'x');
+  for (size_t at = 0; at < bytes.size(); at += 1000) bytes[at] = static_cast<char>(at % 251);
+  Put("a", bytes);
+  ahead_.ExpectObject("a", bytes.size());
+  const uint64_t piece = ReadAhead::PieceBytesOf(bytes.size());
+  for (uint64_t at = 0; at < bytes.size(); at += piece) {
+    const std::string wanted = bytes.substr(at, piece);
+    ASSERT_TRUE(Read(ahead_, "a", at, wanted.size()).value_or("") == wanted) << at;
+    while (store_->gets < kAhead) std::this_thread::yield();
+    EXPECT_LE(store_->gets, at / piece + kAhead);
+  }
+  EXPECT_EQ(store_->gets, kAhead + 3);
+}
+
 TEST_F(ReadAheadTest, AFailureIsReportedOnceAndNotRemembered) {
   Put("a", "x");
   ahead_.ExpectObject("a", 1);
