@@ -194,12 +194,14 @@ class HistoryGatherer {
     if (revision > query_.last_revision) return absl::OkStatus();
     ASSIGN_OR_RETURN(const mvcc::KeyValue kv, mvcc::DecodeKeyValue(key_value));
     KeyChanges& known = keys_[std::string(kv.key)];
-    const auto [at, is_new] = known.changes.emplace(revision, Change{.revision = revision,
-                                                                     .seen = seen,
-                                                                     .deleted = tombstone,
-                                                                     .version = kv.version,
-                                                                     .lease = kv.lease,
-                                                                     .bytes = kv.value.size()});
+    const auto [at, is_new] =
+        known.changes.emplace(revision, Change{.revision = revision,
+                                               .seen = seen,
+                                               .deleted = tombstone,
+                                               .create_revision = kv.create_revision,
+                                               .version = kv.version,
+                                               .lease = kv.lease,
+                                               .bytes = kv.value.size()});
     // What is known more closely stays.
     if (!is_new && seen.to - seen.from < at->second.seen.to - at->second.seen.from) {
       at->second.seen = seen;

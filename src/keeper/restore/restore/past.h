@@ -68,6 +68,7 @@ struct Change {
   int64_t revision = 0;
   catalog::Seen seen;
   bool deleted = false;
+  int64_t create_revision = 0;
   int64_t version = 0;
   int64_t lease = 0;
   uint64_t bytes = 0;                // of the value
