@@ -24,7 +24,7 @@ function reportCard(report) {
     h('.row', h('h2', `${action(report)} of ${began(report)}`), outcome(report.passed)),
     report.action !== 'check' && facts(['RTO', rto(report), report.passed && `${spanText(report.kubelet_seconds)} of it for stops and starts`],
       ...(restored ? [['RPO', rpo(report), report.revisions_lost !== 0 && 'at most'], ['Revision', report.revision, `of ${report.source}`]] : [])),
-    restored && h('p', sentence(`Lost: ${report.lost}`)),
+    report.lost && h('p', sentence(`Lost: ${report.lost}`)),
     report.action !== 'check' && table('Members', ['Member', 'Host', 'Outcome', 'Found.wide'], report.members.map((member) => [
       h('span.what', member.name), member.host, badge('plain', TREATMENTS[member.treatment] ?? member.treatment), member.found])),
     report.steps.length > 0 && phasesTable('Steps', 'Step', report.steps),
