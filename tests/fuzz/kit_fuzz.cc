@@ -12,7 +12,7 @@ extern "C" int LLVMFuzzerTestOneInput(const uint8_t* data, size_t size) {
   const vault::Secret text = config::KitText(*kit);
   const auto again = config::ParseKit(text.view());
   CHECK(again.ok());
-  CHECK(again->stores == kit->stores);
+  CHECK(again->clusters == kit->clusters);
   CHECK(config::KitText(*again).view() == text.view());
   return 0;
 }

@@ -3,6 +3,7 @@
 
 #include "base/status.h"
 #include "commands.h"
+#include "each_cluster.h"
 #include "repository/repository.h"
 #include "source.h"
 
@@ -37,13 +38,10 @@ std::string AuditTable(const ops::StoredAuditResult& result) {
 }
 
 int RunStoredAudit(const Invocation& invocation) {
-  Session session;
-  const int opened = OpenForCluster(invocation, &session);
-  if (opened != kOk) return opened;
-  const auto result = ops::StoredAudit(session.context());
-  if (!result.ok()) return Fail(result.status());
-  Print(session, ops::ToJson(*result), [&] { return AuditTable(*result); });
-  return Fail(result->outcome);
+  return RunForEachCluster(invocation, [](const Session& session) -> absl::StatusOr<Shown> {
+    ASSIGN_OR_RETURN(const auto result, ops::StoredAudit(session.context()));
+    return Shown{ops::ToJson(result), AuditTable(result), result.outcome};
+  });
 }
 
 int RunAudit(const Invocation& invocation) {

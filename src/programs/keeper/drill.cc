@@ -6,7 +6,9 @@
 #include <cstdio>
 #include <optional>
 
+#include "base/status.h"
 #include "commands.h"
+#include "each_cluster.h"
 #include "text/escape.h"
 
 namespace keeper {
@@ -37,13 +39,10 @@ std::string PhaseLine(const drill::Phase& phase) {
                      phase.passed ? "" : "FAILED: ", text::Escape(phase.text));
 }
 
-int RunDrill(const Invocation& invocation) {
-  Session session;
-  const int opened = OpenForCluster(invocation, &session);
-  if (opened != kOk) return opened;
+absl::StatusOr<Shown> DrillCluster(const Session& session) {
   const engramctl::FlagSet& flags = session.flags();
   if (flags.Changed("bump-to") && flags.Bool("no-bump"))
-    return Fail(kUsage, "give --bump-to or --no-bump, not both");
+    return ops::Failure(kUsage, "give --bump-to or --no-bump, not both");
   const auto program = [&](const char* flag) {
     return Given(flags, flag) ? std::optional(flags.String(flag)) : std::nullopt;
   };
@@ -67,15 +66,16 @@ int RunDrill(const Invocation& invocation) {
                                      .kwok = program("kwok"),
                                      .encryption_config_file = flags.String("encryption-config"),
                                      .on_phase = print_phase});
-  if (!result.ok()) return Fail(result.status());
+  RETURN_IF_ERROR(result.status());
   const drill::Report& report = result->report;
-  Print(session, ops::ToJson(*result), [&] {
-    return fmt::format("RTO {}   RPO {}   {}   report: {}\n", SpanText(report.Rto()),
-                       SpanText(report.rpo), report.Passed() ? "PASSED" : "FAILED",
-                       result->stored_as.empty() ? "-" : result->stored_as);
-  });
-  return Fail(result->outcome);
+  return Shown{ops::ToJson(*result),
+               fmt::format("RTO {}   RPO {}   {}   report: {}\n", SpanText(report.Rto()),
+                           SpanText(report.rpo), report.Passed() ? "PASSED" : "FAILED",
+                           result->stored_as.empty() ? "-" : result->stored_as),
+               result->outcome};
 }
+
+int RunDrill(const Invocation& invocation) { return RunForEachCluster(invocation, DrillCluster); }
 
 std::string DrillsTable(const ops::DrillHistoryResult& result) {
   std::vector<std::vector<std::string>> rows = {{"WHEN", "REVISION", "RTO", "RESULT", "REPORT"}};
@@ -87,12 +87,10 @@ std::string DrillsTable(const ops::DrillHistoryResult& result) {
 }
 
 int RunDrillHistory(const Invocation& invocation) {
-  Session session;
-  const int opened = OpenForCluster(invocation, &session);
-  if (opened != kOk) return opened;
-  const auto result = ops::DrillHistory(session.context());
-  if (!result.ok()) return Fail(result.status());
-  return Print(session, ops::ToJson(*result), [&] { return DrillsTable(*result); });
+  return RunForEachCluster(invocation, [](const Session& session) -> absl::StatusOr<Shown> {
+    ASSIGN_OR_RETURN(const auto result, ops::DrillHistory(session.context()));
+    return Shown{ops::ToJson(result), DrillsTable(result)};
+  });
 }
 
 }  // namespace

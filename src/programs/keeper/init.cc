@@ -8,6 +8,7 @@
 #include "commands.h"
 #include "ops/host.h"
 #include "ops/kit.h"
+#include "ops/kit_source.h"
 #include "source.h"
 #include "text/escape.h"
 
@@ -20,8 +21,7 @@ constexpr FlagSpec kInitFlags[] = {
      .help = "the client URLs of all members (detected on a kubeadm host)"},
     {.name = "store", .help = "where backups go: a directory or s3://BUCKET/PREFIX (repeatable)"},
     kStoreOption,
-    {.name = "kit",
-     .help = "continue the backups of this recovery kit, with new keys for this host"},
+    {.name = "kit", .help = "continue the backups of this recovery kit, or add a cluster to it"},
     {.name = "mount-point",
      .type = FlagType::kStringList,
      .help = "a folder with a store that must be mounted (default: those that are)"},
@@ -40,6 +40,7 @@ constexpr FlagSpec kInitFlags[] = {
     {.name = "user", .help = "the user to log in as, where auth is enabled"},
     {.name = "password-file", .help = "the file with that user's password"},
     kTrustedSigner,
+    {.name = "kit-signer", .help = "the public signing key of a kit that is elsewhere"},
     {.name = "recipient",
      .type = FlagType::kStringList,
      .help = "the public key of an existing recovery identity, instead of a new one"},
@@ -70,7 +71,8 @@ std::string FilesText(const ops::InitResult& result) {
 
 std::string KitAdviceText(const ops::InitRequest& request, const ops::InitResult& result) {
   const std::string& identity = result.keys.recovery.path;
-  const bool has_identity = !identity.empty() || !request.kit_identities.empty();
+  const bool has_identity =
+      !identity.empty() || (request.kit.has_value() && !request.kit->identities.empty());
   return fmt::format(
       "recovery kit   {}\n"
       "\nStore the recovery kit outside the cluster, for example in a password manager, with the "
@@ -115,8 +117,7 @@ std::string StartText(const ops::InitResult& result, ops::Daemon daemon) {
 
 std::string NextStepsText(const ops::InitRequest& request, const ops::InitResult& result) {
   std::string out = FilesText(result);
-  if (request.join.empty()) out += KitAdviceText(request, result);
-  if (request.join.empty()) out += JoinText(result.join);
+  if (!result.kit_path.empty()) out += KitAdviceText(request, result) + JoinText(result.join);
   return out + StartText(result, request.daemon);
 }
 
@@ -126,10 +127,18 @@ absl::Status ContinueKit(const Invocation& invocation, base::Files& files,
   if (flags.String("kit").empty()) return absl::OkStatus();
   RETURN_IF_ERROR(CheckOneKit(invocation));
   ASSIGN_OR_RETURN(const config::Kit kit, ops::ReadKit(files, flags.String("kit")));
-  request->stores = StoresOfKit(invocation, kit);
-  if (!Given(flags, "name")) request->cluster.name = kit.cluster;
-  for (const std::string& signer : kit.signers) request->trusted_signers.push_back(signer);
-  request->kit_identities = kit.identities;
+  if (!Given(flags, "name") && kit.clusters.size() > 1)
+    return ops::Failure(kUsage, "the kit has several clusters: give --name");
+  if (!Given(flags, "name")) request->cluster.name = kit.clusters.front().name;
+  const config::KitCluster* const named = kit.FindCluster(request->cluster.name);
+  const config::KitCluster& like = named != nullptr ? *named : kit.clusters.front();
+  request->stores =
+      ops::StoresOfKit(like.stores, StoresOfFlags(invocation), flags.List(kStoreOption.name));
+  // The keepers of one cluster must not be trusted for another.
+  if (named != nullptr || !kit.signing.has_value()) {
+    for (const std::string& signer : like.signers) request->trusted_signers.push_back(signer);
+  }
+  request->kit = kit;
   request->stores_of_kit = StoresOfFlags(invocation).empty();
   if (!kit.identities.empty() || !request->recipients.empty()) return absl::OkStatus();
   return ops::Failure(kUsage, "the kit has no identity: give its public key with --recipient");
@@ -154,6 +163,7 @@ int RunInit(const Invocation& invocation) {
                            .cluster = AccessOfFlags(flags),
                            .trusted_signers = flags.List(kTrustedSigner.name),
                            .recipients = flags.List("recipient"),
+                           .kit_signer = flags.String("kit-signer"),
                            .join = flags.String("join"),
                            .image = flags.String("image")};
   if (flags.Bool("static-pod")) request.daemon = ops::Daemon::kStaticPod;

@@ -9,6 +9,8 @@
 
 #include "base/status.h"
 #include "commands.h"
+#include "ops/rewrap.h"
+#include "rotate.h"
 
 namespace keeper {
 namespace {
@@ -65,32 +67,20 @@ int RunListKeys(const Invocation& invocation) {
 std::string RewrapPlanText(const ops::RewrapResult& plan,
                            const std::vector<std::string>& recipients) {
   std::vector<std::vector<std::string>> rows = {{"OBJECT", "SIZE", "ENCRYPTED FOR"}};
-  size_t count = plan.objects.size();
   for (const ops::RewrapResult::Item& item : plan.objects) {
     rows.push_back({item.name, SizeText(item.stored_bytes),
                     fmt::format("{}", fmt::join(item.recipients, ","))});
   }
-  for (const ops::RewrapResult::Item& item : plan.roll_ups) {
-    count += item.segments;
-    rows.push_back(
-        {item.name, SizeText(item.stored_bytes), CountText(item.segments) + " segments"});
-  }
   return Table(rows) + fmt::format("{}, {}, would be rewrapped for {}; add --yes to do it\n",
-                                   Counted(count, "object"), SizeText(plan.bytes),
+                                   Counted(plan.objects.size(), "object"), SizeText(plan.bytes),
                                    fmt::join(recipients, ", "));
 }
 
-std::string RewrappedText(const maintenance::RewrapResult& done) {
+std::string RewrappedText(const ops::RewrapResult& done) {
   std::string out;
-  for (const repository::BadCopy& bad : done.failed) {
-    out += fmt::format("FAILED     {}{}: {}\n", bad.name,
-                       bad.store.empty() ? "" : " in store " + bad.store, base::Message(bad.why));
-  }
-  for (const repository::BadCopy& old : done.left) {
-    out +=
-        fmt::format("left       {} in store {}: {}\n", old.name, old.store, base::Message(old.why));
-  }
-  return out + fmt::format("rewrapped  {}, {}\n", Counted(done.rewrapped, "object"),
+  for (const repository::BadCopy& bad : done.failed)
+    out += fmt::format("FAILED     {}: {}\n", bad.name, base::Message(bad.why));
+  return out + fmt::format("rewrapped  {}, {}\n", Counted(done.objects.size(), "object"),
                            SizeText(done.bytes));
 }
 
@@ -100,14 +90,11 @@ int RunRewrap(const Invocation& invocation) {
   if (opened != kOk) return opened;
   for (const std::string& path : AllValues(invocation, "identity"))
     session.config.encryption.more_identity_files.push_back(path);
-  Progress progress(session, "rewrap");
-  const auto result = ops::Rewrap(session.context(), {.execute = session.flags().Bool("yes"),
-                                                      .on_progress = progress.Callback()});
-  progress.Clear();
+  const auto result = ops::Rewrap(session.context(), {.execute = session.flags().Bool("yes")});
   if (!result.ok()) return Fail(result.status());
   Print(session, ops::ToJson(*result), [&] {
-    return result->done.has_value() ? RewrappedText(*result->done)
-                                    : RewrapPlanText(*result, session.config.encryption.recipients);
+    return result->executed ? RewrappedText(*result)
+                            : RewrapPlanText(*result, session.config.encryption.recipients);
   });
   return Fail(result->outcome);
 }
@@ -117,8 +104,10 @@ int RunRewrap(const Invocation& invocation) {
 Command KeysCommand() {
   return {.name = "keys",
           .usage = "<command>",
-          .summary = "Create and list keys, or rewrap old backups for new keys",
-          .commands = {{.name = "generate",
+          .summary = "Replace, create and list keys",
+          .commands = {RotateCommand(),
+                       UpgradeCommand(),
+                       {.name = "generate",
                         .usage = "[--identity FILE] [--signing FILE]",
                         .summary = "Create an age identity, a signing key or both",
                         .flags = kGenerateFlags,

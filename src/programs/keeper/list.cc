@@ -8,8 +8,10 @@
 #include <set>
 #include <utility>
 
+#include "base/status.h"
 #include "catalog/breaks.h"
 #include "commands.h"
+#include "each_cluster.h"
 
 namespace keeper {
 namespace {
@@ -75,12 +77,11 @@ std::string WindowsTable(const ops::WindowsResult& result) {
 }
 
 int RunList(const Invocation& invocation) {
-  Session session;
-  const int opened = OpenForCluster(invocation, &session);
-  if (opened != kOk) return opened;
-  const auto result = ops::List(session.context(), {.all = session.flags().Bool("all")});
-  if (!result.ok()) return Fail(result.status());
-  return Print(session, ops::ToJson(*result), [&] { return ListTable(*result); });
+  return RunForEachCluster(invocation, [](const Session& session) -> absl::StatusOr<Shown> {
+    ASSIGN_OR_RETURN(const auto result,
+                     ops::List(session.context(), {.all = session.flags().Bool("all")}));
+    return Shown{ops::ToJson(result), ListTable(result)};
+  });
 }
 
 int RunDescribe(const Invocation& invocation) {
@@ -94,12 +95,10 @@ int RunDescribe(const Invocation& invocation) {
 }
 
 int RunWindows(const Invocation& invocation) {
-  Session session;
-  const int opened = OpenForCluster(invocation, &session);
-  if (opened != kOk) return opened;
-  const auto result = ops::Windows(session.context());
-  if (!result.ok()) return Fail(result.status());
-  return Print(session, ops::ToJson(*result), [&] { return WindowsTable(*result); });
+  return RunForEachCluster(invocation, [](const Session& session) -> absl::StatusOr<Shown> {
+    ASSIGN_OR_RETURN(const auto result, ops::Windows(session.context()));
+    return Shown{ops::ToJson(result), WindowsTable(result)};
+  });
 }
 
 }  // namespace

@@ -15,6 +15,7 @@
 #include "commands.h"
 #include "config/keys.h"
 #include "help.h"
+#include "rotate.h"
 #include "source.h"
 
 namespace keeper {
@@ -78,7 +79,8 @@ Command RootCommand() {
       {StatusCommand(), ReportCommand(), ChangesCommand(), BackupCommand(), UiCommand()});
   add("Get something back:",
       {UndeleteCommand(), RecoverCommand(), RestoreCommand(), WindowsCommand()});
-  add("Set up:", {InitCommand(), RunCommand(), CheckCommand(), ImportCommand(), KeysCommand()});
+  add("Set up:", {InitCommand(), RunCommand(), CheckCommand(), ImportCommand(), KeysCommand(),
+                  StoreCommand()});
   add("Read the past:",
       {HistoryCommand(), GetCommand(), DiffCommand(), ExportCommand(), SandboxCommand()});
   add("Test and repair backups:",

@@ -6,6 +6,7 @@
 #include <cctype>
 #include <cstdlib>
 #include <limits>
+#include <memory>
 #include <optional>
 
 #include "base/status.h"
@@ -13,7 +14,9 @@
 #include "commands.h"
 #include "config/keys.h"
 #include "ops/host.h"
+#include "ops/kit_audit.h"
 #include "repository/audit.h"
+#include "repository/kit_folder.h"
 #include "source.h"
 #include "text/escape.h"
 
@@ -104,6 +107,7 @@ struct Audited {
   config::Config config;
   std::string command;
   repository::Restored restored;
+  std::unique_ptr<ops::KitAudit> of_kit;  // null with a configuration file
 };
 std::optional<Audited>& CurrentCommand() {
   static std::optional<Audited> current;
@@ -119,19 +123,49 @@ bool IsUnaudited(std::string_view path) {
   return false;
 }
 
-void AuditBegin(const Invocation& invocation, const Session& session) {
-  if (IsUnaudited(invocation.path) || HasNoConfigFile(invocation)) return;
-  std::string command;
-  for (const std::string& word : invocation.arguments) {
-    command += (command.empty() ? "" : " ") + word;
+// The one that the command names, or all if it has no words: a key's name is not for the others.
+std::vector<std::string> AuditedClusters(const Invocation& invocation, const Session& session) {
+  std::vector<std::string> names;
+  const bool is_about_all = session.config.clusters.size() == 1 || session.words.empty() ||
+                            (invocation.command->name == "move" && session.words.size() == 1);
+  for (const config::Cluster& cluster : session.config.clusters) {
+    if (is_about_all || cluster.name == repository::OwnerOfBackups(session.words.front()))
+      names.push_back(cluster.name);
   }
-  const absl::Status written = repository::Audit(session.env, session.config, command, "");
+  return names;
+}
+
+absl::Status WriteAudit(const Audited& audited, const std::string& outcome) {
+  RETURN_IF_ERROR(repository::Audit(audited.env, audited.config, audited.command, outcome,
+                                    outcome.empty() ? repository::Restored() : audited.restored));
+  return audited.of_kit != nullptr ? audited.of_kit->Store() : absl::OkStatus();
+}
+
+absl::Status BeginAudited(const Invocation& invocation, const Session& session) {
+  Audited audited{
+      session.env, session.config, "", {.action = std::string(invocation.command->name)}, nullptr};
+  for (const std::string& word : invocation.arguments) {
+    audited.command += (audited.command.empty() ? "" : " ") + word;
+  }
+  if (HasNoConfigFile(invocation)) {
+    const bool rehearses =
+        session.flags().Find("rehearsal") != nullptr && session.flags().Bool("rehearsal");
+    if (session.config.kit_file.empty() || rehearses || session.flags().Bool("include-deleted"))
+      return absl::OkStatus();
+    ASSIGN_OR_RETURN(audited.of_kit, ops::KitAudit::Open(session.env, session.config,
+                                                         AuditedClusters(invocation, session)));
+    audited.config = audited.of_kit->log();
+  }
+  RETURN_IF_ERROR(WriteAudit(audited, ""));
+  CurrentCommand().emplace(std::move(audited));
+  return absl::OkStatus();
+}
+
+void AuditBegin(const Invocation& invocation, const Session& session) {
+  if (IsUnaudited(invocation.path)) return;
   // A restore on a bare host must not fail for want of a place for this.
-  if (!written.ok()) return Warn(fmt::format("no audit entry: {}", base::Message(written)));
-  CurrentCommand().emplace(Audited{session.env,
-                                   session.config,
-                                   std::move(command),
-                                   {.action = std::string(invocation.command->name)}});
+  const absl::Status begun = BeginAudited(invocation, session);
+  if (!begun.ok()) Warn(fmt::format("no audit entry: {}", base::Message(begun)));
 }
 
 }  // namespace
@@ -143,8 +177,7 @@ void AuditRestored(std::string what) {
 void AuditEnd(int code) {
   const std::optional<Audited> current = std::exchange(CurrentCommand(), std::nullopt);
   if (!current.has_value()) return;
-  const absl::Status written = repository::Audit(current->env, current->config, current->command,
-                                                 repository::OutcomeOf(code), current->restored);
+  const absl::Status written = WriteAudit(*current, repository::OutcomeOf(code));
   if (!written.ok()) Warn(fmt::format("no audit entry: {}", base::Message(written)));
 }
 

@@ -10,14 +10,14 @@
 #include "base/status.h"
 #include "config/load.h"
 #include "ops/host.h"
-#include "ops/kit.h"
+#include "ops/kit_source.h"
 #include "ops/setup_records.h"
 
 namespace keeper {
 namespace {
 
 constexpr FlagSpec kSourceFlags[] = {
-    {.name = "kit", .help = "the recovery kit that `init` wrote, instead of a configuration"},
+    {.name = "kit", .help = "the recovery kit, instead of a configuration"},
     {.name = "store",
      .help = "a directory or s3://BUCKET/PREFIX, instead of a configuration (repeatable)"},
     kStoreOption,
@@ -48,13 +48,16 @@ constexpr std::string_view kReadingCommands[] = {
 // These read backups, too, and look at the live cluster.
 constexpr std::string_view kComparingCommands[] = {"status", "restore", "recover",
                                                    "plan",   "apply",   "ui"};
+constexpr std::string_view kCommandsOfTheKit[] = {"keys rotate", "keys upgrade", "store move"};
 
 void AddFlagsBelow(Command* command, const std::string& path) {
   for (Command& below : command->commands) {
     AddFlagsBelow(&below, fmt::format("{}{}{}", path, path.empty() ? "" : " ", below.name));
   }
   const bool compares = std::ranges::count(kComparingCommands, path) > 0;
-  if (!compares && std::ranges::count(kReadingCommands, path) == 0) return;
+  if (!compares &&
+      std::ranges::count(kReadingCommands, path) + std::ranges::count(kCommandsOfTheKit, path) == 0)
+    return;
   static std::deque<std::vector<FlagSpec>> tables;  // a Command only refers to its flags
   std::vector<FlagSpec>& flags = tables.emplace_back(command->flags.begin(), command->flags.end());
   const auto add = [&](const FlagSpec& spec) {
@@ -85,15 +88,33 @@ void AddStoreOf(config::Config more, config::Config* config) {
 
 absl::Status LoadFromKit(const Invocation& invocation, Session* session) {
   RETURN_IF_ERROR(CheckOneKit(invocation));
-  const std::string path = KitPath(invocation);
-  ASSIGN_OR_RETURN(const config::Kit kit, ops::ReadKit(session->env.files, path));
-  ops::KitConfigRequest request{.stores = StoresOfKit(invocation, kit),
-                                .include_deleted = invocation.flags->Bool("include-deleted"),
-                                .access = AccessOfFlags(*invocation.flags)};
-  request.access.name = kit.cluster;
-  ASSIGN_OR_RETURN(session->config, ops::ConfigOfKit(session->env, request, session->messages));
-  session->config.trusted_signers = kit.signers;
-  if (!kit.identities.empty()) session->config.encryption.identity_file = path;
+  const engramctl::FlagSet& flags = *invocation.flags;
+  ASSIGN_OR_RETURN(
+      session->config,
+      ops::ConfigOfKit(session->env,
+                       {.path = KitPath(invocation),
+                        .stores = StoresOfFlags(invocation),
+                        .bucket_options = flags.List(kStoreOption.name),
+                        .include_deleted = flags.Bool("include-deleted"),
+                        .access = AccessOfFlags(flags),
+                        .wanted = session->words.empty() ? "" : session->words.front()},
+                       session->messages));
+  return absl::OkStatus();
+}
+
+// A cluster whose stores are in doubt fails alone, unless the command is about no other.
+absl::Status FollowKeepers(const Invocation& invocation, Session* session) {
+  config::Config& config = session->config;
+  const config::Cluster* const named =
+      session->words.empty() ? nullptr : config.FindCluster(session->words.front());
+  for (config::Cluster& cluster : config.clusters) {
+    if ((named != nullptr && named != &cluster) || !cluster.unusable.empty()) continue;
+    const absl::Status followed =
+        ops::FollowStores(session->env, invocation.flags->List(kStoreOption.name),
+                          session->messages, cluster.name, &config);
+    if (named != nullptr || config.clusters.size() == 1) RETURN_IF_ERROR(followed);
+    cluster.unusable = base::Message(followed);
+  }
   return absl::OkStatus();
 }
 
@@ -191,8 +212,7 @@ absl::Status LoadSource(const Invocation& invocation, Session* session) {
   }
   if (HasSourceFlags(flags)) RETURN_IF_ERROR(ApplySourceFlags(invocation, &config));
   if (!KitPath(invocation).empty() && StoresOfFlags(invocation).empty()) {
-    RETURN_IF_ERROR(
-        ops::FollowStores(session->env, flags.List(kStoreOption.name), session->messages, &config));
+    RETURN_IF_ERROR(FollowKeepers(invocation, session));
   }
   const std::string_view verb = invocation.command->name;
   if (!session->words.empty() &&
@@ -246,35 +266,6 @@ std::vector<ops::StoreLocation> StoresOfFlags(const Invocation& invocation) {
     if (is_bucket(location) || std::ranges::none_of(locations, is_bucket)) {
       stores.back().options = invocation.flags->List(kStoreOption.name);
     }
-  }
-  return stores;
-}
-
-std::vector<ops::StoreLocation> StoresOfKit(const Invocation& invocation, const config::Kit& kit) {
-  std::vector<ops::StoreLocation> stores = StoresOfFlags(invocation);
-  if (stores.empty()) {
-    for (const ops::StoreLocation& store : kit.stores) {
-      stores.push_back({.location = store.location});
-      if (store.location.starts_with("s3://")) {
-        stores.back().options = invocation.flags->List(kStoreOption.name);
-      }
-    }
-  }
-  const auto key_of = [](const std::string& option) {
-    std::string key = option.substr(0, option.find('='));
-    std::ranges::replace(key, '-', '_');
-    return key;
-  };
-  // Buckets of two services may have one name, so each of the kit's counts once.
-  std::vector<ops::StoreLocation> left = kit.stores;
-  for (ops::StoreLocation& store : stores) {
-    const auto known = std::ranges::find(left, store.location, &ops::StoreLocation::location);
-    if (known == left.end()) continue;
-    for (const std::string& option : known->options) {
-      if (std::ranges::count(store.options, key_of(option), key_of) > 0) continue;
-      store.options.push_back(option);
-    }
-    left.erase(known);
   }
   return stores;
 }

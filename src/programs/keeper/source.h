@@ -42,8 +42,6 @@ inline constexpr FlagSpec kClientCert = {.name = "cert", .help = "a client certi
 inline constexpr FlagSpec kClientKey = {.name = "key", .help = "the key of that certificate"};
 // One for each --store. Of several, only the buckets get the --store-option flags.
 std::vector<ops::StoreLocation> StoresOfFlags(const Invocation& invocation);
-// The same, or without --store the kit's stores. A --store-option overrides the kit's.
-std::vector<ops::StoreLocation> StoresOfKit(const Invocation& invocation, const config::Kit& kit);
 // Endpoints and certificates, if the command has flags for them.
 config::ClusterFlags AccessOfFlags(const engramctl::FlagSet& flags);
 

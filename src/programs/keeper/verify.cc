@@ -5,6 +5,8 @@
 
 #include "base/status.h"
 #include "commands.h"
+#include "each_cluster.h"
+#include "ops/kit_source.h"
 
 namespace keeper {
 namespace {
@@ -49,11 +51,10 @@ std::string VerifyText(const ops::VerifyResult& result, bool deep) {
                            SizeText(result.bytes_read), deep ? ", decrypted" : "");
 }
 
-int RunVerify(const Invocation& invocation) {
-  Session session;
-  const int opened = OpenForCluster(invocation, &session);
-  if (opened != kOk) return opened;
+absl::StatusOr<Shown> VerifyCluster(const Session& session) {
   const engramctl::FlagSet& flags = session.flags();
+  if (flags.Bool("acknowledge") && session.words.empty() && session.config.clusters.size() > 1)
+    return ops::Failure(kUsage, "--acknowledge needs the name of a cluster");
   Progress progress(session, "verify");
   const auto result =
       ops::Verify(session.context(), {.percent = flags.Bool("all") ? 100 : flags.Int("percent"),
@@ -61,10 +62,12 @@ int RunVerify(const Invocation& invocation) {
                                       .acknowledge = flags.Bool("acknowledge"),
                                       .on_progress = progress.Callback()});
   progress.Clear();
-  if (!result.ok()) return Fail(result.status());
-  Print(session, ops::ToJson(*result), [&] { return VerifyText(*result, flags.Bool("deep")); });
-  return Fail(result->outcome);
+  RETURN_IF_ERROR(result.status());
+  ops::WarnOfClustersThatTheKitLacks(session.context());
+  return Shown{ops::ToJson(*result), VerifyText(*result, flags.Bool("deep")), result->outcome};
 }
+
+int RunVerify(const Invocation& invocation) { return RunForEachCluster(invocation, VerifyCluster); }
 
 }  // namespace
 

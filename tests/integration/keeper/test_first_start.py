@@ -69,13 +69,8 @@ def test_backups_resume_in_the_same_store_after_the_keeper_is_lost(host):
     host.run(*configured, "backup")
     host.run(*configured, "drill", "run")
     host.run(*configured, "status", "--check")
-    assert "use the newest kit" in host.run("get", "/a", "--kit", "recovery-kit").err
-    unread = host.run(*configured, "verify", "--all", "--deep", code=KEY).out
-    assert "UNREAD" in unread and "DAMAGED" not in unread, unread
-
-    host.run(*configured, "keys", "rewrap", "--yes", "--identity", "recovery-kit")
     host.run("verify", "--all", "--deep", "--kit", "new/recovery-kit")
-    host.assert_restores("--kit", "new/recovery-kit")
+    host.assert_restores("--kit", "recovery-kit")
     host.run(*configured, "verify", "--all", "--deep")
     assert host.run(*configured, "get", "/a", "--at", old_revision).out.split()[-1] == "1"
 

@@ -76,8 +76,7 @@ def test_imports_follow_a_change_of_keys(r):
     r.keeper.ok("backup")
     new = r.folder / "new-identity"
     r.keeper.configure(recipients=[r.keeper.plain("keys", "generate", "--identity", str(new)).out.split()[-1]])
-    assert "keys rewrap prod-imported" in r.keeper.ok("keys", "rewrap", "--yes").err
-    r.keeper.ok("keys", "rewrap", "prod-imported", "--yes")
+    r.keeper.ok("keys", "rewrap", "--yes")
     assert r.keeper.ok("get", "prod-imported", "/a", "--identity", str(new)).out.strip().endswith("a")
 
 

@@ -1,9 +1,8 @@
 """Who can open what, and that stock tools can."""
 import json
-import signal
 import subprocess
 
-from test_kills import ended, kill_at, straced
+from kit_site import opens
 from rig import DAMAGED, ENGRAM, KEY, OK, ROOT, USAGE, Load, compare, program, rig, rng, tool
 from scenarios import scenario
 
@@ -172,59 +171,16 @@ def test_rewrapped_backups_open_with_the_new_key_alone(kind):
         done = r.keeper.json("keys", "rewrap", "--yes")
         assert done["rewrapped"] == len(before) and not done["failed"] and not done["left"], done
         assert r.keeper.json("keys", "rewrap")["objects"] == []
-        after = r.keeper.json("list", "--all")
-        assert [(o["first_revision"], o["last_revision"], o["plain_sha256"], o["proven"]) for o in after] == [
-            (o["first_revision"], o["last_revision"], o["plain_sha256"], o["proven"]) for o in before]
-        assert all(o["recipients"] == [recipient] and sorted(o["stores"]) == ["store0", "store1"] for o in after), after
-        left = {str(p.relative_to(r.keeper.store(n))) for n in range(2) for p in r.keeper.objects(n)} & {o["name"] for o in before}
-        assert not left, left
+        assert r.keeper.json("list", "--all") == before
+        for number in range(2):
+            (keyring,) = r.keeper.store(number).glob("prod=setup/kit/*")
+            assert keyring.name.startswith("keyring-") and opens(fresh, r.keeper.store(number), before[0]["name"])
         r.keeper.configure(identity=fresh)
         r.keeper.ok("verify", "--all", "--deep")
         folder, report = r.keeper.restore("latest", "with-fresh", "--no-bump")
         assert report["revision"] == revision
         compare(state, r.on(folder).client().state()[1], "with the new key")
-        r.keeper.configure(identity=old)
-        r.keeper.fails(KEY, "restore", "--data-dir", str(r.folder / "x"))
-        # `copy` knows them by their new names, and the daemon goes on after them.
-        r.keeper.configure(identity=fresh)
-        for path in r.keeper.objects(1, kind="fulls"):
-            path.unlink()
-        assert r.keeper.json("copy")["copied"] >= 1
-        r.keeper.ok("verify", "--all", "--deep")
-        r.keeper.ok("describe", before[-1]["name"])
         r.keeper.start()
-        last = r.client.put("/after", "1")
-        r.keeper.archived(last)
+        r.keeper.archived(r.client.put("/after", "1"))
         r.keeper.stop()
         r.keeper.ok("verify", "--all", "--deep")
-        assert len(r.keeper.living()["windows"]) == 1
-        print(f"{len(before)} objects")
-
-
-@scenario()
-def test_a_rewrap_that_was_killed_goes_on(kind):
-    with rig(kind, stores=2) as r:
-        revision, state = backed_up(r)
-        fresh = r.folder / "fresh"
-        assert r.keeper.plain("keys", "generate", "--identity", str(fresh)).code == OK
-        r.keeper.configure(recipients=[fresh.read_text().split(": ")[1].split("\n")[0]])
-        kills = 0
-        trace = r.folder / "strace"
-        for number in range(1, 5):
-            # As an object, new or replaced, gets its name in a store.
-            code = ended(straced(r.keeper, ["keys", "rewrap", "--yes"], trace, kill_at("renameat2", number)), trace)
-            assert code in (0, -signal.SIGKILL), (number, code)
-            kills += code != 0
-        assert kills > 0, "it was never killed while it worked"
-        r.keeper.ok("keys", "rewrap", "--yes")
-        r.keeper.configure(identity=fresh)
-        verified = r.keeper.json("verify", "--all", "--deep")
-        assert verified["ok"] and not verified["strangers"], verified
-        stated = {o["name"] for o in r.keeper.json("list", "--all")}
-        for number in range(2):
-            there = {str(p.relative_to(r.keeper.store(number))) for p in r.keeper.objects(number) if {"fulls", "archive"} & set(p.parts)}
-            assert len(r.keeper.objects(number, "manifests")) == len(stated)
-            assert there == stated, (there - stated, stated - there)
-        folder, _ = r.keeper.restore("latest", "after", "--no-bump")
-        compare(state, r.on(folder).client().state()[1], "after the kills")
-        print(f"{kills} kills")

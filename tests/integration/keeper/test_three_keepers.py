@@ -9,7 +9,6 @@ from engram_testing import wait_for
 from fake_s3 import SECRET_KEY, FakeS3, error
 from rig import DAMAGED, UNPROVEN, UNREACHABLE, Keeper, Run
 from test_backup_loss import KEEP_ONE, shift_clock
-from test_repair import held_runs
 
 DISK, SHARED = 0, 1
 
@@ -238,68 +237,3 @@ def test_a_disk_is_pruned_although_another_keeper_always_has_the_newer_snapshot(
     shift_clock(one, 8 * 86400)
     one.ok("prune", "--yes", "--clock-is-right")
     assert (one.store(DISK) / own).exists()
-
-
-def segments(keeper: Keeper) -> list[dict[str, Any]]:
-    return [o for o in keeper.json("list", "--all") if o["kind"] == "segment"]
-
-
-def fold_segments(keeper: Keeper, member: Any) -> int:
-    """Returns a revision that the checkpoint has in a block."""
-    def rolled_up():
-        keeper.archived(int(member.put("/a", "more")["header"]["revision"]))
-        return held_runs(keeper)
-
-    keeper.configure(policy_more=", roll_ups: [5s], parts_stay: 0s")
-    keeper.start().stored()
-    revision = wait_for("a roll-up", rolled_up, 120)[0][0]["last_revision"]
-    keeper.stop()
-    keeper.ok("repair")
-    return revision
-
-
-def test_a_listing_from_before_a_rewrap_hides_no_segments(new_keepers, member, s3, bucket) -> None:
-    one, two = new_keepers(2, bucket)
-    revision = fold_segments(one, member)
-    before = set(s3.versions)
-    one.configure(recipients=one.recipients[:1])
-    one.ok("keys", "rewrap", "--yes")
-
-    def lag(request):
-        if "prefix" not in request.query:
-            return None
-        present = s3.versions
-        s3.versions = {key: present[key] for key in present if key in before or not key.endswith((".index", ".manifest"))}
-        stale = s3.serve(request)
-        s3.versions = present
-        return stale
-
-    s3.quirk = lag
-    two.ok("restore", "--to", str(revision), "--no-bump", "--snapshot-file", str(two.folder / "restored"))
-
-
-def test_a_pin_after_a_rewrap_does_not_bring_back_the_old_segments(new_keepers, member) -> None:
-    # The old roll-ups stay on one's disk, and their names sort first.
-    one, two = sorted(new_keepers(2), key=lambda keeper: keeper.json("backup")["name"])
-    revision = fold_segments(one, member)
-    two.ok("copy")
-    for keeper in (one, two):
-        keeper.configure(recipients=keeper.recipients[:1])
-    two.ok("keys", "rewrap", "--yes")
-    two.ok("repair")
-    assert not [o for o in segments(one) if o["pruned"]], "a pin could revive these, with the old keys"
-    two.ok("keep", next(o["name"] for o in segments(two) if o["last_revision"] == revision))
-    one.ok("repair")
-    assert [o["last_revision"] for o in segments(one) if o["pinned"]] == [revision]
-    one.ok("restore", "--to", str(revision), "--no-bump", "--snapshot-file", str(one.folder / "restored"))
-
-
-@pytest.mark.parametrize("reverse", [False, True])
-def test_the_later_of_two_rewraps_counts_whichever_log_is_read_first(new_keepers, member, reverse) -> None:
-    one, two = sorted(new_keepers(2), key=lambda keeper: keeper.json("backup")["name"], reverse=reverse)
-    revision = fold_segments(one, member)
-    one.configure(recipients=one.recipients[:1])
-    for keeper in (one, two):
-        keeper.ok("keys", "rewrap", "--yes")
-    for keeper in (one, two):
-        keeper.ok("restore", "--to", str(revision), "--no-bump", "--snapshot-file", str(keeper.folder / "restored"))

@@ -16,7 +16,6 @@
 #include "ops/backup.h"
 #include "ops/copy.h"
 #include "ops/decide.h"
-#include "ops/keys.h"
 #include "ops/point.h"
 #include "ops/prune.h"
 #include "ops/repair.h"
@@ -300,12 +299,6 @@ bool Verify(Scene& s) {
   return true;
 }
 
-bool Rewrap(Scene& s) {
-  OnKeeper(AnyKeeper(s),
-           [](const auto& context) { return ops::Rewrap(context, {.execute = true}); });
-  return true;
-}
-
 bool PinOrRelease(Scene& s) {
   const catalog::Inventory* inventory = s.checker.inventory();
   if (inventory == nullptr) return false;
@@ -396,7 +389,6 @@ constexpr Fault kFaults[] = {
     {"operator: repair", 2, Repair},
     {"operator: verify", 2, Verify},
     {"operator: pin or release", 3, PinOrRelease},
-    {"operator: rewrap", 2, Rewrap},
     {"operator: accept", 4, Accept},
     {"operator: restore", 1, RestoreByKeeper},
 };

@@ -9,7 +9,6 @@
 #include "maintenance/test_world.h"
 #include "ops/copy.h"
 #include "ops/decide.h"
-#include "ops/keys.h"
 #include "ops/prune.h"
 #include "ops/verify.h"
 
@@ -80,13 +79,9 @@ class Keeper final : public maintenance::World {
     AddStore(name);
     stores_[name] = std::make_shared<GatedStore>(name, std::move(store), gate);
   }
-  // It decrypts with all of them, and encrypts for the last.
-  void UseIdentities(std::span<const vault::Identity> identities) {
-    std::string text;
-    for (const vault::Identity& one : identities)
-      text += fmt::format("{}\n", one.ToSecret().view());
-    EXPECT_OK(base::WriteFileAtomically(*files_, "/identity", text, 0600));
-    config_.encryption.recipients = {identities.back().recipient().ToString()};
+  void UseIdentity(const vault::Identity& identity) {
+    EXPECT_OK(base::WriteFileAtomically(*files_, "/identity", identity.ToSecret().view(), 0600));
+    config_.encryption.recipients = {identity.recipient().ToString()};
   }
   ops::Context Context() { return {env(), config_, cluster(), messages_}; }
 
@@ -101,20 +96,9 @@ class Keeper final : public maintenance::World {
   ops::Messages messages_;
 };
 
-enum Action {
-  kChange,
-  kSnapshot,
-  kExpire,
-  kRollUp,
-  kCheckpoint,
-  kPrune,
-  kPin,
-  kUnpin,
-  kRewrap,
-  kCopy
-};
+enum Action { kChange, kSnapshot, kExpire, kRollUp, kCheckpoint, kPrune, kPin, kUnpin, kCopy };
 constexpr std::array kActionNames = {"change", "snapshot", "expire", "roll-up", "checkpoint",
-                                     "prune",  "pin",      "unpin",  "rewrap",  "copy"};
+                                     "prune",  "pin",      "unpin",  "copy"};
 struct Layout {
   enum Stores { kOne, kTwo, kOneAndADiskEach } stores = kOne;
   std::array<base::Duration, kKeepers> clock_errors{};
@@ -123,7 +107,7 @@ struct Layout {
 struct Step {
   Action action = kChange;
   size_t keeper = 0;
-  uint64_t choice = 0;  // how much, which object, or whether there is a new key
+  uint64_t choice = 0;  // how much, or which object
   // Before that change of a store, counted from 1. 0: never.
   uint64_t killed_at = 0;
   uint64_t paused_at = 0;  // for the next two steps
@@ -186,7 +170,10 @@ class Sequence {
       keeper.Mount("a", shared);
       if (layout.stores == Layout::kTwo) keeper.Mount("b", second);
     }
-    Rotate();
+    base::SeededRandom random(100);
+    const vault::Identity identity = vault::Identity::Generate(random);
+    reader_.UseIdentity(identity);
+    for (Keeper& keeper : keepers_) keeper.UseIdentity(identity);
   }
 
   void Run(const std::function<bool()>& failed) {
@@ -200,10 +187,6 @@ class Sequence {
   }
 
  private:
-  void Rotate() {
-    identities_.push_back(vault::Identity::Generate(random_));
-    for (Keeper& keeper : keepers_) keeper.UseIdentities(identities_);
-  }
   // Also tells everyone of the time and the revision that one keeper has reached.
   void Pass(base::Duration time) {
     base::Duration now = reader_.clock_.Monotonic();
@@ -271,9 +254,6 @@ class Sequence {
         return Pin(keeper, step.choice);
       case kUnpin:
         return Unpin(keeper);
-      case kRewrap:
-        if (paused_.empty() && step.choice % 3 != 2) Rotate();
-        return Rewrap(keeper);
       case kCopy:
         return Copy(keeper);
     }
@@ -292,7 +272,6 @@ class Sequence {
     written_[keeper.revision_] = keeper.clock_.Monotonic();
   }
   absl::Status Pin(Keeper& keeper, uint64_t choice) {
-    reader_.UseIdentities(identities_);
     ASSIGN_OR_RETURN(repository::Repository listed, reader_.Open());
     RETURN_IF_ERROR(listed.OpenBlocks([](const catalog::Object&) { return true; }));
     const std::set<int64_t> restorable = reader_.Restorable({.mark_missing = true});
@@ -317,14 +296,8 @@ class Sequence {
     pins_.erase(name);
     return released.status();
   }
-  absl::Status Rewrap(Keeper& keeper) {
-    RETURN_IF_ERROR(OutcomeOf(ops::Rewrap(keeper.Context(), {.execute = true})));
-    oldest_needed_identity_ = identities_.size() - 1;
-    return absl::OkStatus();
-  }
 
   void CheckPromises() {
-    reader_.UseIdentities(std::span(identities_).subspan(oldest_needed_identity_));
     const std::set<int64_t> restorable = reader_.Restorable({.mark_missing = true});
     for (const auto& [revision, at] : written_) {
       if (reader_.clock_.Monotonic() - at < kWindow - kClockError && !restorable.contains(revision))
@@ -350,22 +323,19 @@ class Sequence {
   }
   // Records that come late can state deleted objects, which count as missing until they expire.
   void Finish() {
-    EveryKeeperDoes({kRollUp, kCopy, kRewrap, kPrune, kCheckpoint}).IgnoreError();
+    EveryKeeperDoes({kRollUp, kCopy, kPrune, kCheckpoint}).IgnoreError();
     CheckPromises();
     EveryKeeperDoes({kExpire, kCopy, kPrune, kCheckpoint, kPrune}).IgnoreError();
-    ASSERT_OK(EveryKeeperDoes({kRollUp, kRewrap, kCopy, kPrune}));
+    ASSERT_OK(EveryKeeperDoes({kRollUp, kCopy, kPrune}));
     CheckPromises();
     ASSERT_OK_AND_ASSIGN(const auto verified, ops::Verify(reader_.Context(), {.percent = 100}));
     ASSERT_OK(verified.outcome) << ops::ToJson(verified).dump();
   }
 
   std::span<const Step> steps_;  // that are left
-  base::SeededRandom random_{100};
   Keeper reader_{kKeepers + 1};  // a new machine, with the shared store alone
   std::deque<Keeper> keepers_;
   std::vector<Paused> paused_;
-  std::vector<vault::Identity> identities_;
-  size_t oldest_needed_identity_ = 0;
   std::map<int64_t, base::Duration> written_;  // by revision
   std::map<std::string, int64_t> pins_;        // confirmed, with their revisions
   uint64_t unpins_ = 0;
@@ -415,35 +385,6 @@ void CheckSeed(uint64_t seed, bool explain) {
   }
   ADD_FAILURE() << "ENGRAM_SEEDS=1 ENGRAM_TEST_SEED=" << seed << ": " << failure.value().message()
                 << text;
-}
-
-void Check(Layout layout, std::initializer_list<Step> more) {
-  std::vector<Step> steps = FirstSteps();
-  steps.insert(steps.end(), more);
-  Sequence(layout, steps).Run(testing::Test::HasFailure);
-}
-
-TEST(Sequences, ARewrapFollowsOneWhoseClockWasAhead) {
-  const Layout layout{.clock_errors = {kClockError}};
-  Check(layout, {{kRewrap, 0}, {kRewrap, 1}});
-  Check(layout, {{kRewrap, 0}, {kCheckpoint, 2}, {kRewrap, 1}});
-}
-
-class KilledRewrap : public testing::TestWithParam<uint64_t> {
- protected:
-  const Layout layout_{Layout::kOneAndADiskEach};
-  const Step killed_{.action = kRewrap, .keeper = 1, .killed_at = GetParam()};
-};
-INSTANTIATE_TEST_SUITE_P(AtEachChange, KilledRewrap, testing::Range<uint64_t>(3, 16));
-
-TEST_P(KilledRewrap, IsRepeatedForOtherKeys) { Check(layout_, {killed_, {kRewrap, 1}}); }
-
-TEST_P(KilledRewrap, LeavesTheSharedStoreWholeAfterAPrune) {
-  Check(layout_, {killed_, {kPrune, 1}});
-}
-
-TEST_P(KilledRewrap, DoesNotUndoALaterOne) {
-  Check(layout_, {killed_, {kRewrap, 0}, {kCheckpoint, 0}, {kRollUp, 1}});
 }
 
 TEST(Sequences, KeepTheWindowAndEveryPin) {

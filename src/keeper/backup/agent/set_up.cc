@@ -54,12 +54,14 @@ const catalog::Object* NewestSnapshotIn(const catalog::Inventory& inventory,
 Tested FindTested(const ledger::Catalog& known, const catalog::Object& newest_snapshot,
                   const std::vector<std::string>& stores, catalog::Time until) {
   std::vector<const catalog::Object*> drills;
-  for (const catalog::Object& o : known.inventory.objects) {
+  const auto consider = [&](const catalog::Object& o) {
     if (!o.pruned && catalog::DrillPassed(o) == true && !o.tested->empty() &&
         o.last_seen.from <= until) {
       drills.push_back(&o);
     }
-  }
+  };
+  std::ranges::for_each(known.inventory.objects, consider);
+  std::ranges::for_each(known.kit_drills, consider);
   std::ranges::stable_sort(drills, std::ranges::greater(),
                            [](const catalog::Object* drill) { return drill->last_seen.from; });
 

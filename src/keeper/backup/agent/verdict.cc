@@ -60,17 +60,19 @@ void KeepLaterDrill(const std::optional<DrillResult>& drill, catalog::Time now,
   if (drill.has_value() && (!last->has_value() || rank(**last) <= rank(*drill))) *last = drill;
 }
 
-std::optional<DrillResult> LastDrill(const catalog::Inventory& inventory, catalog::Time now) {
+std::optional<DrillResult> LastDrill(const ledger::Catalog& known, catalog::Time now) {
   std::map<std::string, DrillResult> by_writer;
-  for (const catalog::Object& o : inventory.objects) {
+  const auto consider = [&](const catalog::Object& o) {
     const std::optional<bool> passed = catalog::DrillPassed(o);
-    if (o.pruned || !passed.has_value()) continue;
+    if (o.pruned || !passed.has_value()) return;
     const DrillResult drill{
         .began = o.last_seen.from, .took = o.last_seen.to - o.last_seen.from, .passed = *passed};
     // The order of a writer's log counts for more than a date in the future.
     DrillResult& last = by_writer.try_emplace(*o.writer, drill).first->second;
     if (IsInFuture(last.began, now) || last.began <= drill.began) last = drill;
-  }
+  };
+  std::ranges::for_each(known.inventory.objects, consider);
+  std::ranges::for_each(known.kit_drills, consider);
   std::optional<DrillResult> last;
   for (const auto& [writer, drill] : by_writer) KeepLaterDrill(drill, now, &last);
   return last;
@@ -598,7 +600,7 @@ StoreSummary Summarize(const config::Cluster& cluster, const ledger::Catalog& kn
     summary.tested = FindTested(known, *newest, cluster.stores, now + kClockSkewMax);
     summary.keepers_before = KeepersBefore(cluster.policy, known, newest->timeline, now);
   }
-  summary.drill = LastDrill(inventory, now);
+  summary.drill = LastDrill(known, now);
   return summary;
 }
 

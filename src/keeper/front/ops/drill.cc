@@ -21,6 +21,7 @@
 #include "ops/drill_programs.h"
 #include "ops/host.h"
 #include "repository/drill_results.h"
+#include "repository/kit_drills.h"
 #include "repository/writer.h"
 #include "restore/recovery.h"
 
@@ -31,27 +32,34 @@ namespace {
 constexpr uint64_t kDrillServerBytes = uint64_t{128} << 20;
 constexpr uint64_t kDrillApiServerBytes = uint64_t{1} << 30;
 
-// Stores one form of a report.
-absl::Status PutReport(const Backups& backups, const drill::Report& report,
-                       const std::string& writer, const std::string& name, const std::string& bytes,
-                       const agent::SetUp& tested = {}) {
+catalog::Object ObjectOfReport(const drill::Report& report, const agent::SetUp& tested) {
   catalog::Object object;
   object.kind = catalog::Kind::kDrill;
-  object.name = name;
   object.timeline = report.timeline;
-  object.writer = writer;
-  object.plain_bytes = object.stored_bytes = bytes.size();
-  object.plain_sha256 = object.stored_sha256 = base::DigestToHex(base::Sha256(bytes));
   object.first_revision = object.last_revision = report.revision;
   object.first_seen = object.last_seen = {report.began, report.began + report.Rto()};
   object.note = report.Passed() ? "passed" : "failed";
   object.tested = tested;
+  return object;
+}
+
+// Stores one form of a report.
+absl::Status PutReport(const Backups& backups, const drill::Report& report,
+                       const std::string& writer, const std::string& name, const std::string& bytes,
+                       const agent::SetUp& tested = {}) {
+  catalog::Object object = ObjectOfReport(report, tested);
+  object.name = name;
+  object.writer = writer;
+  object.plain_bytes = object.stored_bytes = bytes.size();
+  object.plain_sha256 = object.stored_sha256 = base::DigestToHex(base::Sha256(bytes));
   return backups.Put(std::move(object), stores::BytesContent(bytes));
 }
 
 // Reports are stored as they are, so a Fetcher, which decompresses, cannot read them.
 absl::StatusOr<std::string> ReadReport(const Context& context, const Backups& backups,
                                        const catalog::Object& report) {
+  if (repository::IsKitDrill(report.name))
+    return repository::ReadKitDrillReport(backups, report.name);
   absl::Status failure = Failure(kDamaged, report.name + ": no store has it");
   for (const ledger::ReadableStore& from : backups.readable()) {
     if (!report.stores.contains(from.name)) continue;
@@ -101,6 +109,12 @@ absl::StatusOr<std::string> StoreReport(const Context& context, const Backups& b
                                         const catalog::Object& snapshot) {
   // A host that only reads must not get a writer id.
   RETURN_IF_ERROR(repository::LoadWriterKeys(context.env, context.config).status());
+  const agent::SetUp tested =
+      report.Passed() ? SetUpOfDrill(context, backups, report, snapshot) : agent::SetUp();
+  if (!context.config.kit_file.empty()) {
+    return repository::WriteKitDrill(backups,
+                                     {ObjectOfReport(report, tested), drill::ReportJson(report)});
+  }
   ASSIGN_OR_RETURN(
       const std::string writer,
       repository::ProvenWriterId(context.env, context.config, context.cluster, backups.readable()));
@@ -110,9 +124,7 @@ absl::StatusOr<std::string> StoreReport(const Context& context, const Backups& b
       fmt::format("{}/drills/{}-{:08x}", place.Folder(), base::CompactUtc(report.began),
                   context.env.random.Next() & 0xffffffff);
   std::string name = stem + ".json";
-  RETURN_IF_ERROR(PutReport(
-      backups, report, writer, name, drill::ReportJson(report),
-      report.Passed() ? SetUpOfDrill(context, backups, report, snapshot) : agent::SetUp()));
+  RETURN_IF_ERROR(PutReport(backups, report, writer, name, drill::ReportJson(report), tested));
   RETURN_IF_ERROR(PutReport(backups, report, writer, stem + ".html", drill::ReportHtml(report)));
   if (!report.Passed()) return name;
 
@@ -198,8 +210,17 @@ void ChoosePrograms(const Context& context, const DrillRequest& request,
   options->kube_apiserver.clear();
 }
 
-bool IsJsonReport(const catalog::Object& object) {
-  return object.kind == catalog::Kind::kDrill && object.name.ends_with(".json");
+// Those in JSON: the keepers', and among them by their dates the kit's.
+std::vector<const catalog::Object*> DrillReportsOf(const Backups& backups) {
+  std::vector<const catalog::Object*> reports;
+  for (const catalog::Object& o : backups.inventory().objects) {
+    if (o.kind == catalog::Kind::kDrill && o.name.ends_with(".json")) reports.push_back(&o);
+  }
+  for (const catalog::Object& o : backups.catalog().kit_drills) {
+    const auto is_later = [&](const auto* one) { return one->last_seen.from > o.last_seen.from; };
+    reports.insert(std::ranges::find_if(reports, is_later), &o);
+  }
+  return reports;
 }
 
 }  // namespace
@@ -281,8 +302,8 @@ absl::StatusOr<DrillHistoryResult> DrillHistory(const Context& context) {
 
 DrillHistoryResult DrillHistory(const Backups& backups) {
   DrillHistoryResult result;
-  for (const catalog::Object& o : backups.inventory().objects) {
-    if (!IsJsonReport(o)) continue;
+  for (const catalog::Object* report : DrillReportsOf(backups)) {
+    const catalog::Object& o = *report;
     result.drills.push_back({.began = o.last_seen.from,
                              .took = o.last_seen.to - o.last_seen.from,
                              .revision = o.last_revision,
@@ -306,14 +327,13 @@ nlohmann::json ToJson(const DrillHistoryResult& result) {
 
 absl::StatusOr<nlohmann::json> DrillReport(const Context& context, const Backups& backups,
                                            const std::string& name) {
-  const auto& objects = backups.inventory().objects;
-  const auto found = std::find_if(objects.begin(), objects.end(), [&](const catalog::Object& o) {
-    return o.name == name && IsJsonReport(o) && !o.pruned;
-  });
+  const std::vector<const catalog::Object*> objects = DrillReportsOf(backups);
+  const auto found = std::ranges::find_if(
+      objects, [&](const catalog::Object* o) { return o->name == name && !o->pruned; });
   if (found == objects.end()) {
     return Failure(kGap, fmt::format("{}: no such report; `drill history` lists them", name));
   }
-  ASSIGN_OR_RETURN(const std::string bytes, ReadReport(context, backups, *found));
+  ASSIGN_OR_RETURN(const std::string bytes, ReadReport(context, backups, **found));
   nlohmann::json report = nlohmann::json::parse(bytes, nullptr, /*allow_exceptions=*/false);
   if (!report.is_object()) return Failure(kDamaged, name + " is not a drill report");
   return absl::StatusOr<nlohmann::json>(absl::in_place, std::move(report));

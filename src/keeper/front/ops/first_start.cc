@@ -9,6 +9,7 @@
 #include "base/status.h"
 #include "client/methods.h"
 #include "proto/rpc.pb.h"
+#include "stores/mount_point.h"
 #include "vault/secret.h"
 
 namespace ops {
@@ -32,11 +33,7 @@ absl::StatusOr<KeyFile> EnsureKey(repository::Environment env, const std::string
 absl::StatusOr<KeyFile> EnsureIdentity(repository::Environment env, const std::string& path,
                                        const vault::Identity& identity) {
   return EnsureKey(
-      env, path,
-      [&] {
-        return vault::Secret(fmt::format("# public key: {}\n{}\n", identity.recipient().ToString(),
-                                         identity.ToSecret().view()));
-      },
+      env, path, [&] { return vault::Secret(IdentityFileText(identity)); },
       [](std::string_view text) -> absl::StatusOr<std::string> {
         ASSIGN_OR_RETURN(const auto identities, vault::ParseIdentities(text));
         return identities.front().recipient().ToString();
@@ -75,6 +72,14 @@ absl::Status WriteNewFile(repository::Environment env, const std::string& path,
   if (status.ok()) return env.files.SyncDirectory(base::DirName(path));
   env.files.Remove(partial).IgnoreError();  // the first error is what counts
   return status;
+}
+
+absl::Status MakeStoreDirectory(base::Files& files, const config::Store& store) {
+  RETURN_IF_ERROR(stores::CheckMounted(files, store.path, store.mount_point, {}));
+  if (store.path.empty() || base::Exists(files, store.path)) return absl::OkStatus();
+  RETURN_IF_ERROR(base::Annotate(files.MakeDirectory(store.path, 0700),
+                                 "mount the store's disk or create its directory"));
+  return files.SyncDirectory(base::DirName(store.path));
 }
 
 absl::StatusOr<FirstKeys> EnsureKeys(repository::Environment env, const std::string& dir,
@@ -144,6 +149,11 @@ bool HasEncryptedSecrets(repository::Environment env, const config::Cluster& clu
   return read.ok() && std::any_of(read->kvs().begin(), read->kvs().end(), [](const auto& kv) {
            return kv.value().starts_with("k8s:enc:");
          });
+}
+
+std::string IdentityFileText(const vault::Identity& identity) {
+  return fmt::format("# public key: {}\n{}\n", identity.recipient().ToString(),
+                     identity.ToSecret().view());
 }
 
 std::vector<std::string> EarlierRecipients(base::Files& files, const std::string& dir) {

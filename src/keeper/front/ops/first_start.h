@@ -18,6 +18,11 @@ namespace ops {
 absl::Status WriteNewFile(repository::Environment env, const std::string& path,
                           std::string_view text);
 
+// Only its last component: a missing parent may be a disk that is not mounted. Not for a bucket.
+absl::Status MakeStoreDirectory(base::Files& files, const config::Store& store);
+
+std::string IdentityFileText(const vault::Identity& identity);
+
 struct KeyFile {
   std::string path;
   std::string public_key;

@@ -15,10 +15,10 @@
 #include "ops/backups.h"
 #include "ops/error.h"
 #include "ops/first_config.h"
+#include "ops/first_kit.h"
 #include "ops/host.h"
 #include "ops/join.h"
 #include "ops/kit.h"
-#include "ops/setup_records.h"
 #include "repository/repository.h"
 #include "repository/setup_records.h"
 #include "repository/store_contents.h"
@@ -51,82 +51,6 @@ std::string DaemonPath(Daemon daemon, const std::string& root) {
   return root + (daemon == Daemon::kStaticPod
                      ? "/etc/kubernetes/manifests/engram-keeper.yaml"
                      : "/etc/systemd/system/engram-keeper.service.d/init.conf");
-}
-
-// Those of the newest trusted backup; none if there is none. They are only ever used to leave a
-// recipient out, so whoever can write to a store cannot add one.
-absl::StatusOr<std::vector<std::string>> RecipientsInUse(repository::Environment env,
-                                                         const config::Config& config) {
-  ASSIGN_OR_RETURN(const Backups backups, Backups::Open(env, config, config.clusters.front()));
-  const catalog::Object* newest = nullptr;
-  for (const catalog::Object& object : backups.inventory().objects) {
-    if (object.pruned || object.recipients->empty()) continue;
-    if (newest == nullptr || newest->last_seen.to < object.last_seen.to) newest = &object;
-  }
-  return newest == nullptr ? std::vector<std::string>() : *newest->recipients;
-}
-
-// A kit keeps a replaced identity for the old backups, above the one that has replaced it. The kit
-// and the stores must agree, since either may be an old copy.
-absl::StatusOr<std::vector<std::string>> RecipientsOfKit(repository::Environment env,
-                                                         const InitRequest& request,
-                                                         const config::Config& config) {
-  std::vector<std::string> all;
-  all.reserve(request.kit_identities.size());
-  for (const vault::Identity& identity : request.kit_identities)
-    all.push_back(identity.recipient().ToString());
-  // The checks report a store that cannot be read; a new folder does not exist yet.
-  const auto in_use = RecipientsInUse(env, config).value_or(std::vector<std::string>());
-  if (in_use.empty() && all.size() == 1) return all;
-  const auto is_replaced = [&](const std::string& one) {
-    return std::ranges::count(in_use, one) == 0;
-  };
-  if (!is_replaced(all.back())) {
-    std::erase_if(all, is_replaced);
-    return all;
-  }
-  return Failure(
-      kKey,
-      fmt::format("the newest backup does not show that the kit's last identity is in use, so "
-                  "it may have been replaced: use the newest kit, or give --recipient with the "
-                  "public key for new backups (the kit has {})",
-                  fmt::join(all, ", ")));
-}
-
-absl::Status ContinueKit(repository::Environment env, config::Config config, InitRequest* request) {
-  config.clusters.front().stores.clear();
-  for (const config::Store& store : config.stores)
-    config.clusters.front().stores.push_back(store.name);
-  if (request->stores_of_kit) {
-    config::Config followed = config;
-    Messages unshown;
-    RETURN_IF_ERROR(FollowStores(env, request->stores.front().options, unshown, &followed));
-    if (followed.stores.size() > config.stores.size()) {
-      return Failure(kUsage,
-                     fmt::format("the keepers also wrote to {}, which the kit lacks: give "
-                                 "--store for each store to use",
-                                 config::PortableLocation(followed.stores.back()).location));
-    }
-  }
-  if (request->kit_identities.empty()) return absl::OkStatus();
-  const auto of_kit = RecipientsOfKit(env, *request, config);
-  if (!of_kit.ok()) return request->recipients.empty() ? of_kit.status() : absl::OkStatus();
-  request->recipients.insert(request->recipients.end(), of_kit->begin(), of_kit->end());
-  return absl::OkStatus();
-}
-
-// A saved join command, and what an earlier `init` left, may have identities that were replaced.
-absl::Status CheckNoneReplaced(repository::Environment env, const config::Config& config) {
-  ASSIGN_OR_RETURN(const std::vector<std::string> in_use, RecipientsInUse(env, config));
-  const auto is_in_use = [&](const std::string& one) {
-    return std::ranges::count(in_use, one) > 0;
-  };
-  const std::vector<std::string>& own = config.encryption.recipients;
-  if (in_use.empty() || std::any_of(own.begin() + 1, own.end(), is_in_use)) return absl::OkStatus();
-  return Failure(kKey, fmt::format("the newest backup is not encrypted to {}, so that identity may "
-                                   "have been replaced: give --recipient with the one in use, or "
-                                   "copy the folder of a keeper that runs",
-                                   own.back()));
 }
 
 // Completes `first` with the keys.
@@ -200,15 +124,6 @@ absl::Status AddS3Authorities(base::Files& files, Daemon daemon, const std::stri
   checks.Ok("store " + store->name,
             "the CAs of this shell are saved for the daemon in " + store->ca_file);
   return absl::OkStatus();
-}
-
-// Only its last component: a missing parent may be a disk that is not mounted.
-absl::Status MakeStoreDirectory(base::Files& files, const config::Store& store) {
-  RETURN_IF_ERROR(stores::CheckMounted(files, store.path, store.mount_point, {}));
-  if (store.path.empty() || base::Exists(files, store.path)) return absl::OkStatus();
-  RETURN_IF_ERROR(base::Annotate(files.MakeDirectory(store.path, 0700),
-                                 "mount the store's disk or create its directory"));
-  return files.SyncDirectory(base::DirName(store.path));
 }
 
 // Whether a keeper has written to the store under the cluster's name, or has been set up for it.
@@ -346,26 +261,6 @@ absl::Status WriteDaemonFile(repository::Environment env, const InitRequest& req
                                             *first.plane, HostCaBundle(first.root)));
 }
 
-absl::Status WriteFirstKit(repository::Environment env, const InitRequest& request,
-                           const config::Config& config, InitResult* result) {
-  if (!request.join.empty()) return absl::OkStatus();
-  const FirstKeys& keys = result->keys;
-  config::Kit kit{.cluster = config.clusters.front().name,
-                  .signers = config.trusted_signers,
-                  .identities = request.kit_identities};
-  std::erase(kit.signers, keys.signing.public_key);
-  kit.signers.insert(kit.signers.begin(), keys.signing.public_key);
-  for (const config::Store& store : config.stores) {
-    kit.stores.push_back(config::PortableLocation(store));
-  }
-  if (!keys.recovery.path.empty()) {
-    ASSIGN_OR_RETURN(const auto text, vault::ReadSecret(env.files, {.file = keys.recovery.path}));
-    ASSIGN_OR_RETURN(kit.identities, vault::ParseIdentities(text.view()));
-  }
-  ASSIGN_OR_RETURN(result->kit_path, WriteKit(env, base::DirName(result->config_path), kit));
-  return absl::OkStatus();
-}
-
 }  // namespace
 
 absl::StatusOr<InitResult> Init(repository::Environment env, InitRequest request) {
@@ -379,9 +274,11 @@ absl::StatusOr<InitResult> Init(repository::Environment env, InitRequest request
                     "as after `kubeadm reset`, move that file away; the keys are kept",
                     path));
   }
-  if (!request.join.empty() && request.recipients.empty() && request.kit_identities.empty()) {
+  if (!request.join.empty() && request.recipients.empty() && !request.kit.has_value()) {
     return Failure(kUsage, "--join needs --recipient: run the whole command that `init` printed");
   }
+  if (!request.kit_signer.empty() && (request.recipients.empty() || request.kit.has_value()))
+    return Failure(kUsage, "--kit-signer needs --recipient, and no --kit");
   auto first = MakeFirstConfig(env, request, dir);
   if (!first.ok()) return WithExit(kUsage, first.status());
   if (const std::string file = DaemonPath(request.daemon, first->root);
@@ -393,10 +290,12 @@ absl::StatusOr<InitResult> Init(repository::Environment env, InitRequest request
     bundled.push_back(path);
     if (request.daemon == Daemon::kUnit) bundled.push_back(DaemonPath(request.daemon, first->root));
   }
-  RETURN_IF_ERROR(ContinueKit(env, first->config, &request));
+  RETURN_IF_ERROR(ContinueKit(env, &first->config, &request));
   const auto keys = AddKeys(env, request, dir, &*first);
   if (!keys.ok()) return WithExit(kKey, keys.status());
   result.keys = *keys;
+  ASSIGN_OR_RETURN(const std::optional<config::Kit> kit,
+                   MakeFirstKit(env, request, dir, *keys, &first->config));
   CheckResult own_checks;
   if (request.recipients.empty() && keys->recovery.path.empty()) {
     own_checks.Warning("keys",
@@ -445,8 +344,8 @@ absl::StatusOr<InitResult> Init(repository::Environment env, InitRequest request
   }
   if (result.checks.outcome().ok()) {
     absl::Status fits = CheckOtherKeepers(env, request, config, result.checks);
-    const bool reuses_recipients =
-        request.recipients.empty() && request.trusted_signers.empty() && !keys->recovery.is_new;
+    const bool reuses_recipients = request.recipients.empty() && request.trusted_signers.empty() &&
+                                   !request.kit && !keys->recovery.is_new;
     if (fits.ok() && (reuses_recipients || !request.join.empty()))
       fits = CheckNoneReplaced(env, config);
     if (!fits.ok()) RETURN_IF_ERROR(WithExit(kKey, RemoveNewKeys(env.files, *keys)));
@@ -462,10 +361,18 @@ absl::StatusOr<InitResult> Init(repository::Environment env, InitRequest request
 
   // Until keeper.yaml exists, `init` can be repeated.
   RETURN_IF_ERROR(WithExit(kUsage, CopyApiServer(env.files, *first)));
-  const auto join = WriteJoinCommand(env, request, *first, dir);
-  if (!join.ok()) return WithExit(kUsage, join.status());
-  result.join = *join;
-  RETURN_IF_ERROR(WithExit(kUsage, WriteFirstKit(env, request, config, &result)));
+  // A keeper whose keys the kit has issued shares them with nobody.
+  if (request.kit_signer.empty() || !request.join.empty()) {
+    const auto join = WriteJoinCommand(env, request, *first, dir);
+    if (!join.ok()) return WithExit(kUsage, join.status());
+    result.join = *join;
+  }
+  if (kit.has_value()) {
+    const auto written = WriteKit(env, dir, *kit);
+    if (!written.ok()) return WithExit(kUsage, written.status());
+    result.kit_path = *written;
+    RETURN_IF_ERROR(EnrolFirstKeeper(env, config, request, result.kit_path, result.checks));
+  }
   RETURN_IF_ERROR(WithExit(kUsage, WriteNewFile(env, path, yaml)));
   ClaimStores(env, config, !request.join.empty(), result.checks);
   RETURN_IF_ERROR(WithExit(

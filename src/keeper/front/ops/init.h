@@ -9,6 +9,7 @@
 
 #include "absl/status/statusor.h"
 #include "config/flags.h"
+#include "config/kit.h"
 #include "ops/check.h"
 #include "ops/first_start.h"
 #include "ops/source.h"
@@ -27,10 +28,11 @@ struct InitRequest {
   std::vector<std::string> mount_points;  // that must be mounted, beside those that are
   config::ClusterFlags cluster;
   std::vector<std::string> trusted_signers;
-  std::vector<std::string> recipients;          // for recovery; empty: a recovery identity is made
-  std::vector<vault::Identity> kit_identities;  // those still in use become recipients
-  bool stores_of_kit = false;  // `stores` were not given, and so may be out of date
-  std::string join;            // a token or a file with another keeper's keys, or empty
+  std::vector<std::string> recipients;  // for recovery; empty: a recovery identity is made
+  std::optional<config::Kit> kit;  // whose identities become recipients, if they are still in use
+  std::string kit_signer;          // of a kit that is elsewhere: none is written
+  bool stores_of_kit = false;      // `stores` were not given, and so may be out of date
+  std::string join;                // a token or a file with another keeper's keys, or empty
   // The directory that contains a kubeadm host's /etc/kubernetes. Not set: "/", which is read only
   // if `cluster` has no endpoints, because they may be those of another cluster than this host's.
   std::optional<std::string> host_root;
@@ -47,7 +49,7 @@ struct InitResult {
   CheckResult checks;
   std::string config_path;
   FirstKeys keys;
-  std::string kit_path;  // empty on a node that joins
+  std::string kit_path;  // empty on a node that joins, and with `kit_signer`
   JoinCommand join;
   std::string daemon_path;  // of the static pod or drop-in, if one was written
   std::string image;        // of that static pod

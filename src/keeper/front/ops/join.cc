@@ -122,6 +122,7 @@ absl::StatusOr<JoinCommand> WriteJoinCommand(repository::Environment env,
   const std::string own = keys.signing.verifying_key().ToString();
   if (std::ranges::count(signers, own) == 0) signers.push_back(own);
   line.AddAll("trusted-signer", signers);
+  line.Add("kit-signer", first.config.kit_signer);
 
   JoinCommand command{.path = base::JoinPath(dir, "join-command")};
   if (const auto secret = NodeSecret(env.files, first); secret.ok()) {

@@ -19,6 +19,7 @@
 #include "ops/plan.h"
 #include "ops/prune.h"
 #include "ops/restore.h"
+#include "ops/rewrap.h"
 #include "ops/source.h"
 #include "ops/status.h"
 #include "ops/verify.h"
@@ -198,15 +199,22 @@ TEST_F(OpsTest, DecisionsAreSeenByTheNextOperation) {
 }
 
 TEST_F(OpsTest, RewrapOnlyPlansUntilItIsToldToExecute) {
-  config_.encryption.recipients = {keys_.recovery.public_key};
+  const std::string fresh = keys_.identity.path + "-fresh";
+  ASSERT_OK_AND_ASSIGN(const std::string recipient, GenerateIdentity(Imports().env, fresh));
+  config_.encryption = {.recipients = {recipient}, .identity_file = fresh};
+  EXPECT_EQ(ExitOf(Rewrap(Imports(), {.execute = true})->outcome), kKey);
+
+  config_.encryption.more_identity_files = {keys_.identity.path};
   ASSERT_OK_AND_ASSIGN(const RewrapResult planned, Rewrap(Imports(), {}));
   EXPECT_THAT(planned.objects, SizeIs(1));
-  EXPECT_FALSE(planned.done.has_value());
+  config_.encryption.more_identity_files.clear();
+  EXPECT_EQ(ExitOf(RestoreTo("latest").status()), kKey);
 
+  config_.encryption.more_identity_files = {keys_.identity.path};
   ASSERT_OK_AND_ASSIGN(const RewrapResult executed, Rewrap(Imports(), {.execute = true}));
   EXPECT_OK(executed.outcome);
-  EXPECT_EQ(ExitOf(RestoreTo("latest").status()), kKey);
-  config_.encryption.identity_file = keys_.recovery.path;
+  config_.encryption.more_identity_files.clear();
+  EXPECT_THAT(Rewrap(Imports(), {})->objects, SizeIs(0));
   EXPECT_OK(RestoreTo("latest").status());
 }
 

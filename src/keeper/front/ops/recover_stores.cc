@@ -257,7 +257,8 @@ recover::KeeperKeys NewKeeperKeys(const Context& context, const Backups* backups
           std::string(vault::SigningKey::Generate(context.env.random).ToSecret().view())};
   if (backups == nullptr) return keys;
   for (const vault::VerifyingKey& key : backups->keys().trusted) {
-    keys.trusted_signers.push_back(key.ToString());
+    // A configuration would trust a revoked key without its limit.
+    if (!key.limited()) keys.trusted_signers.push_back(key.ToString());
   }
   for (const config::Store& store : context.config.stores) {
     if (store.type != config::Store::Type::kS3) continue;

@@ -13,7 +13,10 @@
 #include "maintenance/import.h"
 #include "ops/command_target.h"
 #include "ops/error.h"
+#include "ops/kit_source.h"
 #include "ops/source.h"
+#include "repository/keys_in_force.h"
+#include "repository/kit_record.h"
 #include "repository/setup_records.h"
 #include "repository/store_contents.h"
 
@@ -23,15 +26,15 @@ namespace {
 class StoreFollower {
  public:
   StoreFollower(repository::Environment env, const std::vector<std::string>& bucket_options,
-                ledger::Trusted trusted, Messages& messages, config::Config* config)
+                Messages& messages, config::Config* config)
       : env_(env),
         bucket_options_(bucket_options),
-        trusted_(std::move(trusted)),
         messages_(messages),
         config_(*config),
         backups_(Backups::Of(env, *config, config->clusters.front())) {}
 
   absl::Status Run() {
+    RETURN_IF_ERROR(ReadWhatTheKitSays());
     for (size_t i = 0; i < config_.stores.size(); ++i) Visit(i);
     for (const auto& [location, missing] : missing_) {
       const std::string what = fmt::format("the keepers also wrote to {}, which the kit lacks: {}",
@@ -54,6 +57,20 @@ class StoreFollower {
     std::string why;
   };
 
+  absl::Status ReadWhatTheKitSays() {
+    auto keys = repository::ConfiguredKeys(backups_);
+    if (!keys.ok()) return WithExit(kKey, keys.status());
+    repository::KitFolders folders(backups_);
+    if (const auto kit = vault::VerifyingKey::Parse(config_.kit_signer); kit.ok()) {
+      const auto record = repository::ReadKitRecord(folders, *kit);
+      if (!record.ok()) return absl::OkStatus();  // no store answers, which the command reports
+      if (record->has_value()) former_ = (*record)->former_stores;
+      RETURN_IF_ERROR(repository::AddEndorsed(folders, &*keys));
+    }
+    trusted_ = keys->trusted;
+    return absl::OkStatus();
+  }
+
   repository::OpenedStore Open(size_t index) const {
     return repository::OpenStores(env_, config_, {.stores = {config_.stores[index].name}}).front();
   }
@@ -71,7 +88,7 @@ class StoreFollower {
       }
       newest_ = std::max(newest_, record->at);
       for (const repository::OtherStores::Store& other : record->stores) {
-        if (IsKnown(other, index)) continue;
+        if (std::ranges::count(former_, other.where) > 0 || IsKnown(other, index)) continue;
         const auto [missing, is_new] = missing_.try_emplace(other.where.location);
         missing->second.named_at = std::max(missing->second.named_at, record->at);
         if (!is_new) continue;
@@ -105,16 +122,12 @@ class StoreFollower {
     return false;
   }
 
-  absl::Status Add(config::StoreLocation where) {
+  absl::Status Add(const config::StoreLocation& where) {
     if (config_.stores.size() >= config::kKitStoresMax)
       return absl::OutOfRangeError("there are too many stores");
     RETURN_IF_ERROR(config::CheckPortable(where));
-    const std::vector<std::string> recorded = where.options;
-    for (const std::string& option : bucket_options_) {
-      const bool tells_access = !config::CheckPortable({where.location, {option}}).ok();
-      if (tells_access && where.location.starts_with("s3://")) where.options.push_back(option);
-    }
-    ASSIGN_OR_RETURN(config::Store store, ParseStore(env_, where));
+    const std::vector<std::string>& recorded = where.options;
+    ASSIGN_OR_RETURN(config::Store store, ParseStore(env_, WithAccess(where, bucket_options_)));
     store.name = config::NumberedStoreName(config_.stores.size());
     store.include_deleted = config_.stores.front().include_deleted;
     ASSIGN_OR_RETURN(const std::vector<std::string> held, repository::ClustersIn(env_, store));
@@ -130,10 +143,11 @@ class StoreFollower {
 
   const repository::Environment env_;
   const std::vector<std::string>& bucket_options_;
-  const ledger::Trusted trusted_;
   Messages& messages_;
   config::Config& config_;
   const Backups backups_;
+  ledger::Trusted trusted_;
+  std::vector<config::StoreLocation> former_;
   catalog::Time newest_{0};                 // of all records
   std::map<std::string, Missing> missing_;  // by location
 };
@@ -148,6 +162,7 @@ void RecordSetup(const Context& context) {
   const Backups backups = Backups::Of(context.env, context.config, context.cluster);
   absl::Status recorded = repository::RecordRetention(backups);
   recorded.Update(repository::RecordStores(backups));
+  recorded.Update(repository::PutBackKitFiles(backups));
   if (recorded.ok()) return;
   context.messages.Warn(fmt::format("this keeper's retention and stores are not recorded: {}",
                                     base::Message(recorded)));
@@ -155,6 +170,12 @@ void RecordSetup(const Context& context) {
 
 void TellOfLongerRetention(const Context& context, const config::Retention& longest) {
   if (longest == context.cluster.retention) return;
+  if (longest.window == repository::kUnknownWindow) {
+    return context.messages.Note(fmt::format(
+        "a keeper of an earlier release has written in the last two days, and records no "
+        "retention, so no backup expires: upgrade it, or see `{}`",
+        ConfiguredCommand(context, "prune --shorten")));
+  }
   context.messages.Note(fmt::format(
       "the stores record a longer retention, which holds: window {}, hourly {}, daily {}, weekly "
       "{}, monthly {}, keep_proven {}. `{}` shows what this configuration's would delete",
@@ -172,11 +193,23 @@ void TellOfLongerRetention(const Context& context, const Backups& backups) {
 
 absl::Status FollowStores(repository::Environment env,
                           const std::vector<std::string>& bucket_options, Messages& messages,
-                          config::Config* config) {
-  const auto keys = repository::LoadReaderKeys(env, {.trusted_signers = config->trusted_signers,
-                                                     .revoked_signers = config->revoked_signers});
-  if (!keys.ok()) return WithExit(kKey, keys.status());
-  return StoreFollower(env, bucket_options, keys->trusted, messages, config).Run();
+                          const std::string& cluster, config::Config* config) {
+  config::Cluster& followed = *std::ranges::find(config->clusters, cluster, &config::Cluster::name);
+  config::Config alone{.state_dir = config->state_dir,
+                       .trusted_signers = config->trusted_signers,
+                       .revoked_signers = config->revoked_signers,
+                       .kit_signer = config->kit_signer,
+                       .clusters = {followed}};
+  alone.clusters.front().stores.clear();
+  for (const std::string& name : followed.stores) {
+    config::Store& store = alone.stores.emplace_back(*config->FindStore(name));
+    store.name = config::NumberedStoreName(alone.stores.size() - 1);
+    alone.clusters.front().stores.push_back(store.name);
+  }
+  RETURN_IF_ERROR(StoreFollower(env, bucket_options, messages, &alone).Run());
+  for (size_t i = followed.stores.size(); i < alone.stores.size(); ++i)
+    followed.stores.push_back(AddStore(alone.stores[i], config));
+  return absl::OkStatus();
 }
 
 }  // namespace ops

@@ -18,11 +18,11 @@ void RecordSetup(const Context& context);
 void TellOfLongerRetention(const Context& context, const config::Retention& longest);
 void TellOfLongerRetention(const Context& context, const Backups& backups);
 
-// Adds to the one cluster of `config`, whose stores are those of a kit, the stores that its keepers
-// have written to since. Buckets get `bucket_options`. Fails with kUnreachable if one that they
-// used last cannot be read: it may have newer backups than all others.
+// Adds to a cluster of `config`, whose stores are those of a kit, the stores that its keepers have
+// written to since. Buckets get `bucket_options`. Fails with kUnreachable if one that they used
+// last cannot be read: it may have newer backups than all others.
 absl::Status FollowStores(repository::Environment env,
                           const std::vector<std::string>& bucket_options, Messages& messages,
-                          config::Config* config);
+                          const std::string& cluster, config::Config* config);
 
 }  // namespace ops

@@ -35,21 +35,35 @@ absl::StatusOr<std::string> TemporaryStateDir(base::Files& files) {
   return path;
 }
 
-namespace {}  // namespace
+std::string AddStore(config::Store store, config::Config* config) {
+  for (const config::Store& known : config->stores) {
+    store.name = known.name;
+    if (store == known) return known.name;
+  }
+  store.name = config::NumberedStoreName(config->stores.size());
+  config->stores.push_back(store);
+  return store.name;
+}
 
-absl::StatusOr<config::Store> ParseStore(repository::Environment env, const StoreLocation& where) {
-  std::string location = where.location;
-  if (location.starts_with("file://")) location.erase(0, 7);
-  std::vector<std::string> options = where.options;
-  std::string profile;
-  bool names_ca = false;
-  for (std::string& option : options) {
+StoreLocation WithAbsoluteFiles(StoreLocation where) {
+  for (std::string& option : where.options) {
     const size_t value = option.find('=') + 1;
     std::string key = option.substr(0, value);
     std::replace(key.begin(), key.end(), '-', '_');
     if (key.ends_with("_file=")) option = key + AbsolutePath(option.substr(value));
-    if (key == "profile=") profile = option.substr(value);
-    names_ca = names_ca || key == "ca_file=";
+  }
+  return where;
+}
+
+absl::StatusOr<config::Store> ParseStore(repository::Environment env, const StoreLocation& where) {
+  std::string location = where.location;
+  if (location.starts_with("file://")) location.erase(0, 7);
+  std::vector<std::string> options = WithAbsoluteFiles(where).options;
+  std::string profile;
+  bool names_ca = false;
+  for (const std::string& option : options) {
+    if (option.starts_with("profile=")) profile = option.substr(option.find('=') + 1);
+    names_ca = names_ca || option.starts_with("ca_file=");
   }
   if (location.find("://") == std::string::npos) {
     // As for scp and rclone, a colon before the first slash means another machine.
@@ -102,42 +116,6 @@ absl::StatusOr<config::Config> ConfigOfStore(repository::Environment env,
     ASSIGN_OR_RETURN(config::Cluster cluster, config::ClusterOf(access, store));
     made.clusters.push_back(std::move(cluster));
   }
-  ASSIGN_OR_RETURN(made.state_dir, TemporaryStateDir(env.files));
-  return made;
-}
-
-absl::StatusOr<config::Config> ConfigOfKit(repository::Environment env,
-                                           const KitConfigRequest& request, Messages& messages) {
-  const std::string& name = request.access.name;
-  config::Config made;
-  std::vector<std::string> down, empty;
-  for (const StoreLocation& where : request.stores) {
-    ASSIGN_OR_RETURN(config::Store store, ParseStore(env, where));
-    store.name = config::NumberedStoreName(made.stores.size());
-    store.include_deleted = request.include_deleted;
-    made.stores.push_back(store);
-    const auto held = repository::ClustersIn(env, store);
-    if (!held.ok()) {
-      down.push_back(fmt::format("{}: {}", where.location, base::Message(held.status())));
-    } else if (std::ranges::count(*held, name) == 0 &&
-               std::ranges::count(*held, maintenance::ImportedName(name)) == 0) {
-      empty.push_back(fmt::format("{} holds no backups of `{}`{}{}", where.location, name,
-                                  held->empty() ? "" : ", only of ", fmt::join(*held, ", ")));
-    }
-  }
-  if (down.size() + empty.size() == made.stores.size()) {
-    empty.insert(empty.end(), down.begin(), down.end());
-    return Failure(down.empty() ? kGap : kUnreachable,
-                   fmt::format("{}; check that this is the cluster's kit, and give --store if the "
-                               "store has moved",
-                               fmt::join(empty, "; ")));
-  }
-  for (const std::string& line : empty) messages.Warn(line + ": is it mounted?");
-
-  ASSIGN_OR_RETURN(config::Cluster cluster, config::ClusterOf(request.access, made.stores.front()));
-  cluster.stores.clear();
-  for (const config::Store& store : made.stores) cluster.stores.push_back(store.name);
-  made.clusters.push_back(std::move(cluster));
   ASSIGN_OR_RETURN(made.state_dir, TemporaryStateDir(env.files));
   return made;
 }

@@ -18,6 +18,8 @@ namespace ops {
 absl::StatusOr<std::string> TemporaryStateDir(base::Files& files);
 
 using config::StoreLocation;
+// With absolute paths in the options that name files.
+StoreLocation WithAbsoluteFiles(StoreLocation where);
 // Makes paths absolute, and takes endpoint and region from the settings of the AWS tools.
 absl::StatusOr<config::Store> ParseStore(repository::Environment env, const StoreLocation& where);
 
@@ -34,15 +36,8 @@ struct StoreConfigRequest {
 absl::StatusOr<config::Config> ConfigOfStore(repository::Environment env,
                                              const StoreConfigRequest& request);
 
-struct KitConfigRequest {
-  std::vector<StoreLocation> stores;
-  bool include_deleted = false;
-  config::ClusterFlags access;  // with the kit's cluster name
-};
-// The same for the one cluster of a recovery kit. A kit may name the disks of lost nodes, so one
-// store with backups is enough; the others stay in the configuration, and show as down or empty.
-absl::StatusOr<config::Config> ConfigOfKit(repository::Environment env,
-                                           const KitConfigRequest& request, Messages& messages);
+// Adds a store under the next free name, unless `config` has it. Returns its name there.
+std::string AddStore(config::Store store, config::Config* config);
 
 // If `name` is that of a configured cluster's imports, adds them as a cluster of their own.
 void AddImportsNamed(const std::string& name, config::Config* config);

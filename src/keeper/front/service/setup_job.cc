@@ -3,6 +3,7 @@
 #include <chrono>
 
 #include "base/log.h"
+#include "repository/keys_in_force.h"
 #include "repository/setup_records.h"
 
 namespace service {
@@ -13,9 +14,10 @@ agent::Job SetupJob(repository::Environment env, const config::Config& config,
   return {.step = [backups, &stopping, failing = false]() mutable -> base::Duration {
     absl::Status recorded = repository::RecordRetention(backups);
     recorded.Update(repository::RecordStores(backups));
+    recorded.Update(repository::PutBackKitFiles(backups));
     if (!recorded.ok() && !failing && !stopping) {
-      LOG_WARN("cannot record this keeper's retention and stores",
-               {"cluster", backups.cluster().name}, {"error", recorded});
+      LOG_WARN("cannot record this keeper's set-up", {"cluster", backups.cluster().name},
+               {"error", recorded});
     }
     failing = !recorded.ok();
     // Again, since a store may be emptied, or another keeper may shorten the retention.

@@ -167,6 +167,11 @@ struct Cluster {
   // Called while the cluster is protected.
   Secret heartbeat_url;
 
+  // No keys of the file. A recovery kit trusts these signers for this cluster alone.
+  std::vector<std::string> signers;
+  // Why nothing may be read: a store that may have newer backups than `stores` cannot be.
+  std::string unusable;
+
   friend bool operator==(const Cluster&, const Cluster&) = default;
 };
 
@@ -191,6 +196,9 @@ struct Config {
   std::vector<std::string> trusted_signers;
   // Keys whose signatures never count, whatever else trusts them.
   std::vector<std::string> revoked_signers;
+  // The public line of the recovery kit's signing key. What it endorses for a cluster is trusted.
+  std::string kit_signer;
+  std::string kit_file;  // no key of the file: the kit, if it was given and may sign
   std::vector<Store> stores;
   std::vector<Cluster> clusters;
   std::optional<Dashboard> dashboard;  // none: the daemon serves none

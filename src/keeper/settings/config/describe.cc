@@ -195,6 +195,7 @@ std::string Describe(const Config& config) {
     inner.Text("identity_file", config.encryption.identity_file);
   }
   lines.Text("signing_key_file", config.signing_key_file);
+  lines.Text("kit_signer", config.kit_signer);
   if (!config.trusted_signers.empty()) lines.Raw("trusted_signers", List(config.trusted_signers));
   if (!config.revoked_signers.empty()) lines.Raw("revoked_signers", List(config.revoked_signers));
   if (config.dashboard.has_value()) {

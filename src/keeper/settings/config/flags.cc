@@ -174,6 +174,7 @@ std::string FirstConfigText(const Config& config) {
           ListLines("    ", config.encryption.recipients);
   text += SettingLine("  ", "identity_file", config.encryption.identity_file);
   text += SettingLine("", "signing_key_file", config.signing_key_file);
+  text += SettingLine("", "kit_signer", config.kit_signer);
   if (!config.trusted_signers.empty()) {
     text += "trusted_signers:\n" + ListLines("  ", config.trusted_signers);
   }

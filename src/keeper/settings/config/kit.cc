@@ -19,7 +19,7 @@ namespace {
 
 constexpr std::string_view kKitBegin = "BEGIN ENGRAM RECOVERY KIT";
 constexpr std::string_view kKitEnd = "END ENGRAM RECOVERY KIT";
-constexpr std::string_view kKitAdvice = R"(# Recovery kit for the backups of cluster "{0}"
+constexpr std::string_view kKitAdvice = R"(# Recovery kit for the backups of {0}
 #
 # Keep this file outside the cluster, for example in a password manager.
 # {1}
@@ -38,6 +38,7 @@ constexpr std::string_view kKitAdvice = R"(# Recovery kit for the backups of clu
 # new machine, add --host MEMBER=NEW-HOST.
 #   engram-keeper recover --kit recovery-kit{2}
 #
+# It also finds the clusters that you add later: then name one of them.
 # If a store is in another place now, add --store and that place.
 #
 )";
@@ -79,33 +80,26 @@ std::string CommentOf(std::string_view line) {
   return out;
 }
 
-absl::Status ReadKitField(std::string_view comment, Kit* kit) {
-  const size_t colon = comment.find(':');
-  const std::string_view key =
-      colon == std::string_view::npos ? "" : vault::Trimmed(comment.substr(0, colon));
-  const std::string value = PercentDecoded(vault::Trimmed(comment.substr(colon + 1)));
-  if (HoldsPrivateKey(value)) {
-    return absl::InvalidArgumentError("a private key must be on a line of its own, without #");
-  }
-  if (value.find('\0') != std::string::npos) {
-    return absl::InvalidArgumentError("it has a NUL byte");
-  }
+// The lines of the only cluster may come before its name.
+absl::Status ReadClusterField(std::string_view key, const std::string& value, Kit* kit) {
+  if (key == "cluster" && (!IsName(value) || kit->FindCluster(value) != nullptr))
+    return absl::InvalidArgumentError("expected the name of a cluster, and each only once");
+  if (kit->clusters.empty() || (key == "cluster" && !kit->clusters.back().name.empty()))
+    kit->clusters.emplace_back();
+  KitCluster& cluster = kit->clusters.back();
   if (key == "cluster") {
-    if (!kit->cluster.empty() || !IsName(value)) {
-      return absl::InvalidArgumentError("expected the name of one cluster");
-    }
-    kit->cluster = value;
+    cluster.name = value;
   } else if (key == "store") {
-    kit->stores.push_back({.location = value});
-    return CheckPortable(kit->stores.back());
+    cluster.stores.push_back({.location = value});
+    return CheckPortable(cluster.stores.back());
   } else if (key == "store-option") {
-    if (kit->stores.empty()) return absl::InvalidArgumentError("expected it below a store");
-    kit->stores.back().options.push_back(value);
-    return CheckPortable(kit->stores.back());
+    if (cluster.stores.empty()) return absl::InvalidArgumentError("expected it below a store");
+    cluster.stores.back().options.push_back(value);
+    return CheckPortable(cluster.stores.back());
   } else if (key == "signer") {
     const std::optional<std::string> signer = SignerText(value);
     if (!signer.has_value()) return absl::InvalidArgumentError("the signer is cut or mistyped");
-    kit->signers.push_back(*signer);
+    cluster.signers.push_back(*signer);
   } else {
     return absl::InvalidArgumentError("expected cluster:, store:, store-option: or signer:");
   }
@@ -138,17 +132,22 @@ class KitReader {
     } else if (comment == "identity: kept elsewhere") {
       needs_identity_ = false;
     } else {
-      return ReadKitField(comment, &kit_);
+      return ReadField(comment);
     }
     return absl::OkStatus();
   }
 
   absl::StatusOr<Kit> Finish() {
+    const auto any = [&](auto lacks) { return std::ranges::any_of(kit_.clusters, lacks); };
     for (const auto& [lacks, what] :
          {std::pair(place_ == Place::kBefore, "BEGIN line"),
           std::pair(place_ == Place::kInside, "END line"),
-          std::pair(kit_.cluster.empty(), "cluster"), std::pair(kit_.stores.empty(), "store"),
-          std::pair(kit_.signers.empty(), "signer"),
+          std::pair(kit_.clusters.empty() || kit_.clusters.front().name.empty(), "cluster"),
+          std::pair(any([](const KitCluster& one) { return one.stores.empty(); }), "store"),
+          std::pair(!kit_signer_.empty() && !kit_.signing.has_value(), "signing-key"),
+          std::pair(!kit_.signing.has_value() &&
+                        any([](const KitCluster& one) { return one.signers.empty(); }),
+                    "signer"),
           std::pair(needs_identity_ && kit_.identities.empty(), "identity")}) {
       if (!lacks) continue;
       return base::MakeStatus(absl::StatusCode::kInvalidArgument,
@@ -156,15 +155,52 @@ class KitReader {
                               "with its line breaks",
                               what);
     }
-    if (kit_.stores.size() <= kKitStoresMax) return std::move(kit_);
+    if (!any([](const KitCluster& one) { return one.stores.size() > kKitStoresMax; }))
+      return std::move(kit_);
     return base::MakeStatus(absl::StatusCode::kInvalidArgument,
-                            "a recovery kit may name at most {} stores", kKitStoresMax);
+                            "a recovery kit may name at most {} stores for a cluster",
+                            kKitStoresMax);
   }
 
  private:
+  absl::Status ReadField(std::string_view comment) {
+    const size_t colon = comment.find(':');
+    const std::string_view key =
+        colon == std::string_view::npos ? "" : vault::Trimmed(comment.substr(0, colon));
+    const std::string_view written = vault::Trimmed(comment.substr(colon + 1));
+    if (key == "signing-key") return ReadSigningKey(written);
+    const std::string value = PercentDecoded(written);
+    if (HoldsPrivateKey(value)) {
+      return absl::InvalidArgumentError("a private key must be on a line of its own, without #");
+    }
+    if (value.find('\0') != std::string::npos) {
+      return absl::InvalidArgumentError("it has a NUL byte");
+    }
+    if (key == "replaces") {
+      kit_.replaces = value;
+    } else if (key == "kit-signer" && kit_signer_.empty()) {
+      kit_signer_ = SignerText(value).value_or("");
+      if (kit_signer_.empty()) return absl::InvalidArgumentError("the key is cut or mistyped");
+    } else {
+      return ReadClusterField(key, value, &kit_);
+    }
+    return absl::OkStatus();
+  }
+
+  // The secret has no checksum of its own: the public line above it serves as one.
+  absl::Status ReadSigningKey(std::string_view secret_line) {
+    const vault::Secret file(fmt::format("{}\n{}\n", kit_signer_, secret_line));
+    const auto key = vault::SigningKey::Parse(file.view());
+    if (!key.ok() || kit_.signing.has_value())
+      return absl::InvalidArgumentError("expected the one key that fits the kit-signer above");
+    kit_.signing = *key;
+    return absl::OkStatus();
+  }
+
   enum class Place { kBefore, kInside, kAfter };
   Place place_ = Place::kBefore;
   bool needs_identity_ = true;
+  std::string kit_signer_;
   Kit kit_;
 };
 
@@ -200,22 +236,44 @@ absl::Status CheckPortable(const StoreLocation& where) {
   return absl::OkStatus();
 }
 
+const KitCluster* Kit::FindCluster(std::string_view name) const {
+  const auto found = std::ranges::find(clusters, name, &KitCluster::name);
+  return found == clusters.end() ? nullptr : &*found;
+}
+
+std::string Kit::Signer() const {
+  return signing.has_value() ? signing->verifying_key().ToString() : "";
+}
+
 vault::Secret KitText(const Kit& kit) {
   const bool has_key = !kit.identities.empty();
-  std::string text =
-      fmt::format(kKitAdvice, kit.cluster,
-                  has_key ? "Whoever has it and a store can read every Secret of the cluster."
-                          : "Keep your recovery identity with it: this kit has no private key.",
-                  has_key ? "" : " --identity recovery-identity");
-  text += fmt::format("# {}\n{}", kKitBegin, KitLine("cluster", kit.cluster));
-  for (const StoreLocation& store : kit.stores) {
-    text += KitLine("store", store.location);
-    for (const std::string& option : store.options) text += KitLine("store-option", option);
+  const bool is_one = kit.clusters.size() == 1;
+  std::string powers = has_key ? "Whoever has it and a store can read every Secret in the backups."
+                               : "Keep your recovery identity with it: this kit cannot decrypt.";
+  if (kit.signing.has_value())
+    powers += "\n# Whoever has it and can write to a store can forge backups.";
+  std::string text = fmt::format(
+      kKitAdvice,
+      is_one ? fmt::format("cluster \"{}\"", kit.clusters.front().name) : "its clusters", powers,
+      std::string(is_one ? "" : " CLUSTER") + (has_key ? "" : " --identity recovery-identity"));
+  text += fmt::format("# {}\n", kKitBegin);
+  for (const KitCluster& cluster : kit.clusters) {
+    text += KitLine("cluster", cluster.name);
+    for (const StoreLocation& store : cluster.stores) {
+      text += KitLine("store", store.location);
+      for (const std::string& option : store.options) text += KitLine("store-option", option);
+    }
+    for (const std::string& signer : cluster.signers) text += KitLine("signer", signer);
   }
-  for (const std::string& signer : kit.signers) text += KitLine("signer", signer);
+  if (!kit.replaces.empty()) text += KitLine("replaces", kit.replaces);
   if (!has_key) text += KitLine("identity", "kept elsewhere");
   // A string that grows would leave the keys behind.
-  text.reserve(text.size() + 128 * (kit.identities.size() + 1));
+  text.reserve(text.size() + 128 * (kit.identities.size() + 3));
+  if (kit.signing.has_value()) {
+    text += KitLine("kit-signer", kit.Signer());
+    const vault::Secret file = kit.signing->ToSecret();
+    text.append("# signing-key: ").append(file.view().substr(file.view().find('\n') + 1));
+  }
   for (const vault::Identity& identity : kit.identities) {
     text.append(identity.ToSecret().view()).push_back('\n');
   }

@@ -1,9 +1,10 @@
-// The recovery kit: one text file with all that is needed to read a cluster's backups, except the
+// The recovery kit: one text file with all that is needed to read its clusters' backups, except the
 // stores' credentials. It is also an age identity file: every line but the keys is a comment.
 // Format: docs/keeper/kit.md. Pure functions, thread-safe.
 #pragma once
 
 #include <cstddef>
+#include <optional>
 #include <string>
 #include <string_view>
 #include <vector>
@@ -12,6 +13,7 @@
 #include "config/config.h"
 #include "vault/age_keys.h"
 #include "vault/secret.h"
+#include "vault/signing.h"
 
 namespace config {
 
@@ -28,11 +30,23 @@ StoreLocation PortableLocation(const Store& store);
 // file.
 absl::Status CheckPortable(const StoreLocation& where);
 
-struct Kit {
-  std::string cluster;
+struct KitCluster {
+  std::string name;
   std::vector<StoreLocation> stores;
-  std::vector<std::string> signers;         // as in `trusted_signers`
-  std::vector<vault::Identity> identities;  // empty: they are kept elsewhere
+  std::vector<std::string> signers;  // as in `trusted_signers`
+  friend bool operator==(const KitCluster&, const KitCluster&) = default;
+};
+
+struct Kit {
+  std::vector<KitCluster> clusters;
+  std::vector<vault::Identity> identities;   // the last is in use; empty: they are kept elsewhere
+  std::optional<vault::SigningKey> signing;  // none in the kits of release 0.3
+  // Names the kit that this one was made from, so that an interrupted command finds it again.
+  std::string replaces;
+
+  const KitCluster* FindCluster(std::string_view name) const;
+  // The public line of `signing`, or empty.
+  std::string Signer() const;
 };
 
 vault::Secret KitText(const Kit& kit);

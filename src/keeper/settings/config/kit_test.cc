@@ -10,12 +10,16 @@ namespace {
 
 Kit SampleKit() {
   base::SeededRandom random(1);
-  return {.cluster = "prod",
-          .stores = {{.location = "/mnt/b\xc3\xa4"
-                                  "ck  ups/100%41\n "},
-                     {.location = "s3://bucket/site", .options = {"region=eu-west-1"}}},
-          .signers = {vault::SigningKey::Generate(random).verifying_key().ToString()},
-          .identities = {vault::Identity::Generate(random)}};
+  const std::string signer = vault::SigningKey::Generate(random).verifying_key().ToString();
+  return {
+      .clusters = {{.name = "prod",
+                    .stores = {{.location = "/mnt/b\xc3\xa4"
+                                            "ck  ups/100%41\n "},
+                               {.location = "s3://bucket/site", .options = {"region=eu-west-1"}}},
+                    .signers = {signer}},
+                   {.name = "search", .stores = {{.location = "s3://bucket/other"}}}},
+      .identities = {vault::Identity::Generate(random)},
+      .signing = vault::SigningKey::Generate(random)};
 }
 
 std::string SampleKitWith(std::string_view from, std::string_view to) {
@@ -33,7 +37,8 @@ TEST(Kit, SurvivesEditorsAndPasswordManagers) {
         SampleKitWith("\n", " \t\n\n  "), SampleKitWith(" ", "\xc2\xa0"),
         SampleKitWith(" ", "  ")}) {
     ASSERT_OK_AND_ASSIGN(const Kit kit, ParseKit(text));
-    EXPECT_EQ(kit.stores, wanted.stores);
+    EXPECT_EQ(kit.clusters, wanted.clusters);
+    EXPECT_EQ(kit.Signer(), wanted.Signer());
     EXPECT_EQ(KitText(kit).view(), KitText(wanted).view());
     ASSERT_OK_AND_ASSIGN(const auto identities, vault::ParseIdentities(text));
     EXPECT_EQ(identities.front().recipient(), wanted.identities.front().recipient());
@@ -55,7 +60,9 @@ TEST(Kit, RefusesWhatWouldBeMisreadAndQuotesNoKey) {
   for (const std::string& text :
        {SampleKitWith(key, ""), SampleKitWith("\n", " "), SampleKitWith("/site", "/" + key),
         SampleKitWith("store: s3", "stor: s3"), SampleKitWith("region=", "credentials_command="),
-        SampleKitWith("/site", "/si\nte"), whole + whole, whole + "# store: /late\n"}) {
+        SampleKitWith("/site", "/si\nte"), SampleKitWith("cluster: search", "cluster: prod"),
+        SampleKitWith("# signing-key", "#\n# key"), SampleKitWith("# kit-signer", "# signer"),
+        whole + whole, whole + "# store: /late\n"}) {
     EXPECT_THAT(ParseKit(text).status(),
                 base::StatusIs(absl::StatusCode::kInvalidArgument,
                                testing::Not(testing::HasSubstr(key.substr(20, 8)))));

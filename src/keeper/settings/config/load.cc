@@ -89,7 +89,12 @@ void ReadSigners(Fields* root, Config* config) {
   root->Path("signing_key_file", &config->signing_key_file);
   ReadSignerList(root, "trusted_signers", &config->trusted_signers);
   ReadSignerList(root, "revoked_signers", &config->revoked_signers);
-  if (!root->Has("signing_key_file") && !root->Has("trusted_signers")) {
+  if (std::string text; root->Text("kit_signer", &text)) {
+    config->kit_signer = SignerText(text).value_or("");
+    if (config->kit_signer.empty())
+      root->Fault("kit_signer", "expected the key on the line `kit-signer` of the recovery kit");
+  }
+  if (!root->Has("signing_key_file") && !root->Has("trusted_signers") && !root->Has("kit_signer")) {
     root->Fault("signing_key_file",
                 "is missing: the key that signs the log (`engram-keeper keys generate --signing "
                 "FILE`); a host that only reads gives trusted_signers instead");

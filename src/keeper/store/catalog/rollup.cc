@@ -14,8 +14,6 @@ namespace catalog {
 namespace {
 
 // No name has it otherwise: the rest are hex digits and times.
-constexpr std::string_view kRewrapped = "-w";
-constexpr size_t kRewrappedDigits = 12;
 
 // Spans are counted from 1970 on, so that every keeper cuts them alike.
 int64_t SpanOf(const Object& object, Time span) { return SeenOf(object).to / span; }
@@ -156,14 +154,6 @@ std::string Containers::OutermostOf(const Object& object) const {
 const Object* Containers::Find(std::string_view name) const {
   const auto at = by_name_.find(name);
   return at == by_name_.end() ? nullptr : at->second;
-}
-
-std::string RewrappedName(const Object& object, const std::string& stored_sha256) {
-  const std::string& first = object.FirstName();
-  const size_t dot = first.find('.', first.rfind('/'));
-  const size_t end = dot == std::string::npos ? first.size() : dot;
-  return fmt::format("{}{}{}{}", first.substr(0, end), kRewrapped,
-                     stored_sha256.substr(0, kRewrappedDigits), first.substr(end));
 }
 
 std::vector<const Object*> PartsOf(const Inventory& inventory, const Object& container) {

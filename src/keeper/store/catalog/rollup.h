@@ -65,9 +65,6 @@ class Containers {
   std::unordered_map<std::string_view, const Object*> by_name_;
 };
 
-// What a re-wrapped object is called: after its first name and its new bytes, beside the old one.
-std::string RewrappedName(const Object& object, const std::string& stored_sha256);
-
 // What a container of `inventory` holds, in the order of the offsets.
 std::vector<const Object*> PartsOf(const Inventory& inventory, const Object& container);
 

@@ -104,6 +104,8 @@ struct Catalog {
   // Other keepers' newest objects, which have reached only stores that this
   // reader lacks. They restore nothing here, but are not lost.
   std::set<std::string> undelivered;
+  // The newest drills that were run with the recovery kit. No log has them, nor the inventory.
+  std::vector<catalog::Object> kit_drills;
 
   Beginning BeginningOf(const catalog::Timeline& timeline) const {
     const auto found = beginnings.find(timeline);

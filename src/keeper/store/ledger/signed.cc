@@ -28,7 +28,40 @@ std::string StatementOf(std::string_view kind, std::string_view name, std::strin
   return fmt::format("engram-keeper {} 2\n{}\n{}\n", kind, name, line);
 }
 
+absl::StatusOr<ClaimedSignature> ParseSignatureLine(std::string_view line) {
+  ClaimedSignature claimed;
+  std::optional<std::string> bytes;
+  const absl::Status read = ReadJsonLine(line, [&](Fields& in) {
+    claimed.key_id = in.Text("signed_by");
+    bytes = vault::FromBase64(in.View("signature"));
+  });
+  if (!read.ok() || claimed.key_id.empty() || !bytes.has_value() ||
+      bytes->size() != claimed.signature.size()) {
+    return absl::DataLossError("the signature is missing or malformed");
+  }
+  std::copy(bytes->begin(), bytes->end(), claimed.signature.begin());
+  return claimed;
+}
+
+// Requires the magic number and the length.
+size_t EnvelopeBytes(std::string_view packed) {
+  size_t length = 0;
+  for (size_t i = kSkippableHeaderBytes; i-- > kSkippableMagic.size();) {
+    length = length << 8 | static_cast<uint8_t>(packed[i]);
+  }
+  return length;
+}
+
 }  // namespace
+
+std::optional<ClaimedSignature> SignatureOf(std::string_view bytes) {
+  if (bytes.starts_with(kSkippableMagic) && bytes.size() >= kSkippableHeaderBytes)
+    bytes = bytes.substr(kSkippableHeaderBytes, EnvelopeBytes(bytes));
+  std::string_view last;
+  while (const std::optional<std::string_view> line = TakeLine(&bytes)) last = *line;
+  const absl::StatusOr<ClaimedSignature> claimed = ParseSignatureLine(last);
+  return claimed.ok() ? std::optional(*claimed) : std::nullopt;
+}
 
 std::string SignatureLine(const vault::SigningKey& key, std::string_view statement) {
   const vault::Signature signature = key.Sign(statement);
@@ -39,22 +72,14 @@ std::string SignatureLine(const vault::SigningKey& key, std::string_view stateme
 
 absl::Status CheckSignature(std::string_view line, std::string_view statement,
                             const std::vector<vault::VerifyingKey>& trusted) {
-  std::string by;
-  std::optional<std::string> bytes;
-  const absl::Status read = ReadJsonLine(line, [&](Fields& in) {
-    by = in.Text("signed_by");
-    bytes = vault::FromBase64(in.View("signature"));
-  });
-  vault::Signature signature;
-  if (!read.ok() || by.empty() || !bytes.has_value() || bytes->size() != signature.size()) {
-    return absl::DataLossError("the signature is missing or malformed");
-  }
-  std::copy(bytes->begin(), bytes->end(), signature.begin());
+  ASSIGN_OR_RETURN(const ClaimedSignature claimed, ParseSignatureLine(line));
+  const std::string& by = claimed.key_id;
   bool known = false;
   for (const vault::VerifyingKey& key : trusted) {
     if (key.Id() != by) continue;
     known = true;
-    if (key.Verify(statement, signature).ok()) return absl::OkStatus();
+    absl::Status verified = key.Verify(statement, claimed.signature);
+    if (!absl::IsDataLoss(verified)) return verified;
   }
   if (!known) {
     return base::MakeStatus(absl::StatusCode::kPermissionDenied,
@@ -126,10 +151,7 @@ absl::StatusOr<std::string_view> CheckPacked(std::string_view kind, std::string_
   if (!bytes.starts_with(kSkippableMagic) || bytes.size() < kSkippableHeaderBytes) {
     return absl::DataLossError("it is malformed or cut off");
   }
-  size_t length = 0;
-  for (size_t i = kSkippableHeaderBytes; i-- > kSkippableMagic.size();) {
-    length = length << 8 | static_cast<uint8_t>(bytes[i]);
-  }
+  const size_t length = EnvelopeBytes(bytes);
   bytes.remove_prefix(kSkippableHeaderBytes);
   if (length > bytes.size()) return absl::DataLossError("it is malformed or cut off");
   ASSIGN_OR_RETURN(const std::string_view line,

@@ -42,6 +42,13 @@ absl::StatusOr<std::string_view> SignedLine(std::string_view kind, std::string_v
 // The key that either form claims to be signed with, unchecked.
 std::optional<vault::VerifyingKey> KeyNamedBy(std::string_view bytes);
 
+struct ClaimedSignature {
+  std::string key_id;
+  vault::Signature signature{};
+};
+// That of any signed object, also of a chunk or a head; unchecked.
+std::optional<ClaimedSignature> SignatureOf(std::string_view bytes);
+
 class PackedWriter {
  public:
   PackedWriter();

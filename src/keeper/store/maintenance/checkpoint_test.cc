@@ -3,7 +3,6 @@
 #include <functional>
 
 #include "ledger/names.h"
-#include "maintenance/rewrap.h"
 #include "maintenance/test_world.h"
 
 namespace maintenance {
@@ -42,26 +41,6 @@ class CheckpointTest : public World {
     ASSERT_OK(Settle());
     ASSERT_OK(Checkpoint());
     ASSERT_GT(Blocks(), 0u);
-  }
-
-  absl::StatusOr<RewrapResult> RewrapFor(const std::vector<vault::Recipient>& recipients) {
-    ASSIGN_OR_RETURN(repository::Repository repository, Open());
-    RETURN_IF_ERROR(repository.OpenBlocks([](const catalog::Object&) { return true; }));
-    const RewrapWorld world{
-        .files = *files_,
-        .clock = clock_,
-        .random = random_,
-        .identities = repository.keys().identities,
-        .recipients = recipients,
-        .stores = repository.readable(),
-        .emptied = repository.readable(),
-        .scratch_dir = "/state/rewrap",
-        .writer = place_.writer,
-        .note = [&](const auto& timeline, const auto& facts,
-                    catalog::Time at) { return repository.Note(timeline, facts, at); },
-        .known = &repository.catalog(),
-        .key = &key_};
-    return Rewrap(world, repository.inventory(), PlanRewrap(repository.inventory(), recipients));
   }
 
   // `work` is killed at each change of a store, and then at each change of the disk. Every store
@@ -254,49 +233,6 @@ TEST_F(CheckpointTest, TheLogOfAWriterThatIsGoneIsShortenedToo) {
   ASSERT_OK(Housekeep());
   EXPECT_EQ(Objects("a", folder).size(), 2u) << "its head and its last chunk";
   EXPECT_EQ(Restorable(), Revisions(1, 14));
-  EXPECT_THAT(Complaints(), testing::IsEmpty());
-}
-
-TEST_F(CheckpointTest, KilledWhileRewrappingBlocks) {
-  ASSERT_NO_FATAL_FAILURE(FillAndFold());
-  const std::vector recipients = {identity_.recipient(),
-                                  vault::Identity::Generate(random_).recipient()};
-  const Saved saved = Save();
-  bool killed = true;
-  for (int64_t at = 0; killed; ++at) {
-    SCOPED_TRACE(fmt::format("killed at change {} of the store", at));
-    Load(saved);
-    changes_left_ = at;
-    const absl::Status status = RewrapFor(recipients).status();
-    killed = std::exchange(changes_left_, INT64_MAX) < 0;
-    ASSERT_TRUE(killed || status.ok()) << status;
-    EXPECT_EQ(Restorable(), Revisions(1, 13));
-    ASSERT_OK(RewrapFor(recipients));
-    ASSERT_OK(Housekeep());  // writes the manifests that the first run did not
-    ASSERT_OK(PruneTo(std::chrono::hours(24)));
-    ASSERT_OK(Checkpoint());
-    ASSERT_EQ(Restorable({.mark_missing = true}), Revisions(1, 13));
-  }
-}
-
-TEST_F(CheckpointTest, BlocksAreRewrappedAndFoldedAgain) {
-  ASSERT_NO_FATAL_FAILURE(FillAndFold());
-  const vault::Identity fresh = vault::Identity::Generate(random_);
-  ASSERT_OK_AND_ASSIGN(const RewrapResult result, RewrapFor({fresh.recipient()}));
-  ASSERT_EQ(result.rewrapped, 13u);
-  identity_ = fresh;
-  const Saved rewrapped = Save();
-  for (const std::string_view lost : {"nothing", ".index", "/log/"}) {
-    SCOPED_TRACE(lost);
-    Load(rewrapped);
-    NewDisk({});
-    for (const auto& [name, bytes] : Objects("a", lost)) Remove(name);
-    EXPECT_EQ(Restorable({.mark_missing = true}), Revisions(1, 13));
-  }
-  Load(rewrapped);
-  ASSERT_OK(Checkpoint());
-  EXPECT_GT(Blocks(), 0u);
-  EXPECT_EQ(Restorable(), Revisions(1, 13));
   EXPECT_THAT(Complaints(), testing::IsEmpty());
 }
 

@@ -14,6 +14,7 @@
 #include "ledger/json.h"
 #include "ledger/log_reader.h"
 #include "ledger/signed.h"
+#include "repository/keys_in_force.h"
 #include "stores/content.h"
 #include "vault/seal.h"
 
@@ -117,7 +118,9 @@ absl::Status ExpireFolder(const Repository& backups, const OpenedStore& store,
 }  // namespace
 
 absl::StatusOr<RecordSource> OpenRecords(const Repository& backups, bool trust_any_signer) {
-  ASSIGN_OR_RETURN(ReaderKeys keys, LoadReaderKeys(backups.env(), backups.config()));
+  if (!backups.cluster().unusable.empty())
+    return absl::UnavailableError(backups.cluster().unusable);
+  ASSIGN_OR_RETURN(ReaderKeys keys, KeysInForce(backups));
   return RecordSource{.cluster = backups.cluster().name,
                       .stores = backups.Connect(),
                       .keys = std::move(keys),

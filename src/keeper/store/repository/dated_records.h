@@ -32,7 +32,7 @@ struct RecordSource {
   bool trust_any_signer = false;
   ledger::NextDeadline deadline;
 };
-// Needs no catalog. Fails only if the keys cannot be read.
+// Needs no catalog. Fails only if the keys cannot be read, or the cluster is `unusable`.
 absl::StatusOr<RecordSource> OpenRecords(const Repository& backups, bool trust_any_signer);
 // The stores that a loaded repository has read, and the keys that it trusts.
 RecordSource RecordsOf(const Repository& loaded);

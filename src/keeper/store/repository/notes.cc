@@ -38,6 +38,7 @@ absl::Status NoteFacts(Environment env, const config::Config& config,
                        const std::vector<ledger::ReadableStore>& stores,
                        const catalog::Timeline& timeline, const std::vector<ledger::Fact>& facts,
                        catalog::Time not_before, absl::Status* missed) {
+  RETURN_IF_ERROR(CheckIsKeeper(config));
   ASSIGN_OR_RETURN(const WriterKeys keys, LoadWriterKeys(env, config));
   ASSIGN_OR_RETURN(const std::string writer, ProvenWriterId(env, config, cluster, stores));
   ASSIGN_OR_RETURN(

@@ -3,6 +3,7 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
+#include <algorithm>
 #include <map>
 #include <set>
 #include <utility>
@@ -11,6 +12,8 @@
 #include "base/status.h"
 #include "ledger/sidecars.h"
 #include "repository/heal.h"
+#include "repository/keys_in_force.h"
+#include "repository/kit_drills.h"
 #include "repository/notes.h"
 
 namespace repository {
@@ -22,10 +25,21 @@ std::string ExistingWriterId(base::Files& files, const std::string& state_dir) {
   return id.substr(0, id.find('\n'));
 }
 
+bool NeedsKeyring(const catalog::Inventory& inventory, const ReaderKeys& keys) {
+  std::set<std::string> held;
+  for (const vault::Identity& identity : keys.identities)
+    held.insert(identity.recipient().ToString());
+  return !held.empty() && std::ranges::any_of(inventory.objects, [&](const catalog::Object& o) {
+    return !o.recipients->empty() &&
+           std::ranges::none_of(*o.recipients, [&](const auto& one) { return held.contains(one); });
+  });
+}
+
 }  // namespace
 
 // Buckets stay open. A directory is opened at each reading: its disk may have been unmounted.
 struct Repository::Connections {
+  KitFileCache kit_files;
   base::Mutex mutex;
   std::map<std::string, std::shared_ptr<stores::Store>> buckets ABSL_GUARDED_BY(mutex);
 
@@ -44,7 +58,7 @@ struct Repository::Connections {
 Repository Repository::Of(Environment env, const config::Config& config,
                           const config::Cluster& cluster, const OpenOptions& options) {
   return Repository(std::make_shared<const Source>(
-      Source{env, config, cluster, std::make_shared<Connections>(), options, {}, {}, {}}));
+      Source{env, config, cluster, std::make_shared<Connections>(), options, {}, {}, {}, {}}));
 }
 
 absl::StatusOr<Repository> Repository::Open(Environment env, const config::Config& config,
@@ -68,14 +82,15 @@ absl::StatusOr<std::unique_ptr<ledger::LogWriter>> Repository::OpenLog(
 }
 
 absl::StatusOr<Repository> Repository::Read(const OpenOptions& options) const {
+  if (!cluster().unusable.empty()) return absl::UnavailableError(cluster().unusable);
   std::vector<OpenedStore> stores;
   for (const std::string& name : cluster().stores) {
     if (!options.only_store.empty() && name != options.only_store) continue;
     stores.push_back(source_->connections->Open(env(), config(), name));
   }
-  ASSIGN_OR_RETURN(std::vector<ledger::ReadableStore> readable, Readable(stores));
+  RETURN_IF_ERROR(Readable(stores).status());
 
-  absl::StatusOr<ReaderKeys> keys = LoadReaderKeys(env(), config());
+  absl::StatusOr<ReaderKeys> keys = ConfiguredKeys(*this);
   if (!keys.ok()) return absl::PermissionDeniedError(keys.status().message());
   if (keys->trusted.empty() && !options.trust_any_signer) {
     return absl::PermissionDeniedError(
@@ -83,12 +98,28 @@ absl::StatusOr<Repository> Repository::Read(const OpenOptions& options) const {
         "(--trusted-signer), or, if all are lost, --trust-any-signer");
   }
 
-  Repository repository(std::make_shared<const Source>(
-      Source{env(), config(), cluster(), source_->connections, options, std::move(stores),
-             std::move(readable), *std::move(keys)}));
-  RETURN_IF_ERROR(repository.Reload());
+  Source source{env(), config(), cluster(), source_->connections, options, {}, {}, {}, {}};
+  KitFolders folders(Repository(std::make_shared<const Source>(source)), std::move(stores));
+  if (!config().kit_signer.empty()) {
+    RETURN_IF_ERROR(AddEndorsed(folders, &*keys));
+    source.kit_drills = ReadKitDrills(folders, keys->trusted);
+  }
+  source.stores = folders.stores();
+  ASSIGN_OR_RETURN(source.readable, Readable(source.stores));
+  source.keys = *std::move(keys);
+  ASSIGN_OR_RETURN(ledger::Catalog loaded, source.Load());
+  if (NeedsKeyring(loaded.inventory, source.keys)) {
+    for (const auto& [store, why] : loaded.unreadable) folders.LeaveOut(store, why);
+    AddKeyring(folders, &source.keys);
+  }
+  for (std::string& warning : folders.TakeWarnings()) loaded.warnings.push_back(std::move(warning));
+
+  Repository repository(std::make_shared<const Source>(std::move(source)));
+  repository.catalog_ = std::move(loaded);
   return repository;
 }
+
+KitFileCache& Repository::kit_files() const { return source_->connections->kit_files; }
 
 absl::StatusOr<ledger::Catalog> Repository::Source::Load() const {
   // A catalog that is only shown tells what another machine could restore, so this machine's logs
@@ -109,6 +140,7 @@ absl::StatusOr<ledger::Catalog> Repository::Source::Load() const {
       ledger::LoadCatalog(env.clock, readable,
                           options.stored_as.empty() ? cluster.name : options.stored_as, load));
   if (options.recheck_damage) RecheckDamage(env.clock, readable, &loaded.inventory);
+  loaded.kit_drills = kit_drills;
   return loaded;
 }
 

@@ -24,6 +24,8 @@
 
 namespace repository {
 
+class KitFileCache;
+
 struct OpenOptions {
   // Trust the signing keys embedded in the stores, except the configuration's revoked_signers.
   bool trust_any_signer = false;
@@ -70,7 +72,9 @@ class Repository {
   // All stores of the cluster, and those of them that could be opened.
   const std::vector<OpenedStore>& stores() const { return source_->stores; }
   const std::vector<ledger::ReadableStore>& readable() const { return source_->readable; }
+  // With what the kit has endorsed, and with the keyring if a backup needs it.
   const ReaderKeys& keys() const { return source_->keys; }
+  KitFileCache& kit_files() const;
 
   const ledger::Catalog& catalog() const { return catalog_; }
   ledger::Catalog& catalog() { return catalog_; }
@@ -120,6 +124,7 @@ class Repository {
     std::vector<OpenedStore> stores;
     std::vector<ledger::ReadableStore> readable;
     ReaderKeys keys;
+    std::vector<catalog::Object> kit_drills;
 
     absl::StatusOr<ledger::Catalog> Load() const;
   };

@@ -10,6 +10,7 @@
 #include "base/bytes.h"
 #include "base/status.h"
 #include "client/methods.h"
+#include "config/kit.h"
 #include "proto/rpc.pb.h"
 #include "repository/store_setup.h"
 #include "text/utf16.h"
@@ -94,15 +95,27 @@ absl::StatusOr<vault::SigningKey> LoadSigningKey(Environment env, const config::
   return signing;
 }
 
+absl::StatusOr<vault::SigningKey> LoadKitKey(Environment env, const config::Config& config) {
+  ASSIGN_OR_RETURN(const vault::Secret text,
+                   vault::ReadSecret(env.files, {.file = config.kit_file}));
+  ASSIGN_OR_RETURN(const config::Kit kit, config::ParseKit(text.view()));
+  if (kit.signing.has_value()) return *kit.signing;
+  return absl::PermissionDeniedError(config.kit_file + " has no signing key");
+}
+
 }  // namespace
 
+absl::Status CheckIsKeeper(const config::Config& config) {
+  if (!config.signing_key_file.empty()) return absl::OkStatus();
+  return absl::PermissionDeniedError(
+      "this host only reads: what it would state about backups is signed with signing_key_file, "
+      "which its configuration does not give");
+}
+
 absl::StatusOr<WriterKeys> LoadWriterKeys(Environment env, const config::Config& config) {
-  if (config.signing_key_file.empty()) {
-    return absl::PermissionDeniedError(
-        "this host only reads: what it would state about backups is signed with signing_key_file, "
-        "which its configuration does not give");
-  }
-  absl::StatusOr<vault::SigningKey> signing = LoadSigningKey(env, config);
+  if (config.kit_file.empty()) RETURN_IF_ERROR(CheckIsKeeper(config));
+  absl::StatusOr<vault::SigningKey> signing =
+      config.kit_file.empty() ? LoadSigningKey(env, config) : LoadKitKey(env, config);
   RETURN_IF_ERROR(signing.status());
   for (const std::string& revoked : config.revoked_signers) {
     if (revoked != signing->verifying_key().ToString()) continue;
@@ -123,6 +136,10 @@ absl::StatusOr<ReaderKeys> LoadReaderKeys(Environment env, const config::Config&
   ReaderKeys keys;
   for (const std::string& text : config.trusted_signers) {
     ASSIGN_OR_RETURN(const vault::VerifyingKey key, vault::VerifyingKey::Parse(text));
+    keys.trusted.push_back(key);
+  }
+  if (!config.kit_signer.empty()) {
+    ASSIGN_OR_RETURN(const vault::VerifyingKey key, vault::VerifyingKey::Parse(config.kit_signer));
     keys.trusted.push_back(key);
   }
   if (base::Exists(env.files, config.signing_key_file)) {

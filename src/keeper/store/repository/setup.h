@@ -50,15 +50,19 @@ struct Environment {
 };
 
 // For writing. FailedPrecondition names the file that is missing or open to others;
-// PermissionDenied: the configuration gives no signing key.
+// PermissionDenied: the configuration gives no signing key. With `kit_file` they are the kit's,
+// which signs records beside a cluster's folder, and no log.
 struct WriterKeys {
   vault::SigningKey signing;
   vault::SealOptions seal;
 };
 absl::StatusOr<WriterKeys> LoadWriterKeys(Environment env, const config::Config& config);
+// PermissionDenied unless the configuration has a signing key of its own.
+absl::Status CheckIsKeeper(const config::Config& config);
 
-// For reading: the keys whose signatures count (the own one, when its file can be read, and
-// `trusted_signers`), and the identities that open objects (none without identity_file).
+// For reading: the keys whose signatures count (the own one, when its file can be read,
+// `kit_signer` and `trusted_signers`), and the identities that open objects (none without
+// identity_file). The stores add to both: see KeysInForce.
 struct ReaderKeys {
   std::vector<vault::VerifyingKey> trusted;
   std::vector<vault::Identity> identities;

@@ -9,17 +9,22 @@
 #include <map>
 #include <nlohmann/json.hpp>
 #include <optional>
+#include <set>
 
 #include "base/status.h"
 #include "base/time_text.h"
+#include "config/flags.h"
 #include "ledger/json.h"
 #include "ledger/log_reader.h"
 #include "ledger/store_id.h"
+#include "repository/keys_in_force.h"
+#include "repository/store_setup.h"
 
 namespace repository {
 namespace {
 
 constexpr std::string_view kSetupKind = "setup";
+constexpr base::Duration kOldKeeperGoneAfter = std::chrono::hours(48);
 constexpr size_t kSetupBytesMax = size_t{256} << 10;
 
 std::string RetentionPrefix(const Repository& backups) {
@@ -100,6 +105,16 @@ absl::StatusOr<std::map<std::string, StatedRetention>> ListRetentions(const Repo
   return all;
 }
 
+config::Retention LongerOf(config::Retention rules, const config::Retention& other) {
+  rules.window = std::max(rules.window, other.window);
+  for (const auto count :
+       {&config::Retention::hourly, &config::Retention::daily, &config::Retention::weekly,
+        &config::Retention::monthly, &config::Retention::keep_proven}) {
+    rules.*count = std::max(rules.*count, other.*count);
+  }
+  return rules;
+}
+
 struct RetentionRecords {
   std::map<std::string, std::map<std::string, StatedRetention>> by_store;
   uint32_t generation = 0;  // the highest with a trusted signature
@@ -120,13 +135,7 @@ struct RetentionRecords {
   config::Retention Longest(config::Retention rules) const {
     for (const auto& [store, all] : by_store) {
       for (const auto& [file, stated] : all) {
-        if (stated.generation < generation) continue;
-        rules.window = std::max(rules.window, stated.rules.window);
-        for (const auto count :
-             {&config::Retention::hourly, &config::Retention::daily, &config::Retention::weekly,
-              &config::Retention::monthly, &config::Retention::keep_proven}) {
-          rules.*count = std::max(rules.*count, stated.rules.*count);
-        }
+        if (stated.generation >= generation) rules = LongerOf(rules, stated.rules);
       }
     }
     return rules;
@@ -160,6 +169,91 @@ absl::StatusOr<std::map<std::string, uint32_t>> NewestOfWriters(const Repository
   };
   RETURN_IF_ERROR(ledger::ListAll(store, prefix, backups.Deadlines(), add));
   return newest;
+}
+
+// What keepers of releases before 0.4 may ask for, since they record nothing. While one runs, that
+// is everything. Once all are gone it is the default, unless one was upgraded: under those releases
+// its retention had applied to all backups.
+absl::StatusOr<config::Retention> UnrecordedRetention(const Repository& loaded) {
+  const ledger::Catalog& known = loaded.catalog();
+  std::set<std::string> writers;
+  for (const catalog::Object& object : known.inventory.objects) {
+    const std::string& version = *object.keeper_version;
+    if (!object.pruned && (version.starts_with("0.1.") || version.starts_with("0.2.") ||
+                           version.starts_with("0.3."))) {
+      writers.insert(*object.writer);
+    }
+  }
+  size_t upgraded = writers.erase(known.own_writer);
+  for (const ledger::ReadableStore& store : loaded.readable()) {
+    const auto is_it = [&](const auto& failed) { return failed.first == store.name; };
+    if (writers.empty() || std::ranges::any_of(known.unreadable, is_it)) continue;
+    ASSIGN_OR_RETURN(const auto recorded, NewestOfWriters(loaded, *store.store));
+    for (const auto& [writer, number] : recorded) upgraded += writers.erase(writer);
+  }
+  const catalog::Time silent_since = loaded.env().clock.Wall() - kOldKeeperGoneAfter;
+  for (const std::string& writer : writers) {
+    const auto signed_at = known.last_signed.find(writer);
+    if (signed_at != known.last_signed.end() && signed_at->second > silent_since)
+      return config::Retention{.window = kUnknownWindow};
+  }
+  if (writers.empty() || upgraded > 0) return config::Retention();
+  return config::DefaultRetention(config::NamedPolicy("production").value_or(config::Policy()));
+}
+
+// The stores that this keeper has left all at once could not name their successors in time.
+absl::Status TellFormerStores(const Repository& backups,
+                              absl::FunctionRef<absl::Status(stores::Store&)> tell) {
+  const Environment env = backups.env();
+  const std::string path =
+      base::JoinPath(backups.config().state_dir, backups.cluster().name + "=stores");
+  std::string now;
+  std::vector<config::StoreLocation> current;
+  for (const std::string& name : backups.cluster().stores) {
+    const config::Store& store = *backups.config().FindStore(name);
+    config::StoreLocation where = current.emplace_back(config::PortableLocation(store));
+    const auto add = [&](std::string_view key, std::string_view value) {
+      if (!value.empty()) where.options.push_back(fmt::format("{}={}", key, value));
+    };
+    if (store.credentials.source == config::Secret::Source::kFile)
+      add("credentials_file", store.credentials.where);
+    add("credentials_source", config::RoleName(store.role));
+    add("profile", store.profile);
+    add("ca_file", store.ca_file);
+    now += ledger::JsonLine({{"location", where.location}, {"options", where.options}}) + "\n";
+  }
+  const std::string before = base::ReadFile(env.files, path).value_or("");
+  if (before == now) return absl::OkStatus();
+
+  std::vector<config::Store> former;
+  std::string_view lines = before;
+  while (const std::optional<std::string_view> line = ledger::TakeLine(&lines)) {
+    config::StoreLocation where;
+    const absl::Status read = ledger::ReadJsonLine(*line, [&](ledger::Fields& in) {
+      where = {in.Text("location"), in.Texts("options")};
+    });
+    const auto store = config::StoreAt(where.location, where.options, {});
+    if (read.ok() && store.ok()) former.push_back(*store);
+  }
+  const auto stays = [&](const config::Store& store) {
+    return std::ranges::count(current, config::PortableLocation(store)) > 0;
+  };
+  if (std::ranges::any_of(former, stays)) former.clear();
+  absl::Status first;
+  for (const config::Store& store : former) {
+    if (store.type == config::Store::Type::kFile && !base::Exists(env.files, store.path)) continue;
+    const auto opened = OpenStore(env, store, {});
+    absl::Status told = opened.status();
+    if (told.ok())
+      told = ledger::ReadStoreId(**opened, backups.cluster().name, backups.Deadlines()()).status();
+    if (absl::IsNotFound(told)) continue;  // it has nothing that a kit could read
+    if (told.ok()) told = tell(**opened);
+    first.Update(base::Annotate(
+        told, fmt::format("the former store {} does not name its successor, so edit the kit",
+                          config::PortableLocation(store).location)));
+  }
+  first.Update(base::WriteFileAtomically(env.files, path, now, 0600));
+  return first;
 }
 
 std::string OtherStoresName(const Repository& backups, const std::string& writer, uint32_t number) {
@@ -209,8 +303,10 @@ std::string OtherStoresPrefix(const std::string& cluster) { return cluster + "=s
 
 absl::Status RecordRetention(const Repository& backups) {
   ASSIGN_OR_RETURN(const WriterKeys keys, LoadWriterKeys(backups.env(), backups.config()));
-  ASSIGN_OR_RETURN(const ReaderKeys reader, LoadReaderKeys(backups.env(), backups.config()));
-  const std::vector<OpenedStore> stores = backups.Connect();
+  ASSIGN_OR_RETURN(ReaderKeys reader, ConfiguredKeys(backups));
+  KitFolders folders(backups);
+  if (!backups.config().kit_signer.empty()) RETURN_IF_ERROR(AddEndorsed(folders, &reader));
+  const std::vector<OpenedStore>& stores = folders.stores();
   RetentionRecords records;
   absl::Status first;
   for (const OpenedStore& store : stores) {
@@ -235,7 +331,12 @@ absl::Status RecordRetention(const Repository& backups) {
 
 absl::StatusOr<config::Retention> RetentionInForce(const Repository& loaded) {
   ASSIGN_OR_RETURN(const RetentionRecords records, ReadRetentions(loaded));
-  return records.Longest(loaded.cluster().retention);
+  config::Retention rules = loaded.cluster().retention;
+  if (records.generation == 0) {
+    ASSIGN_OR_RETURN(const config::Retention unrecorded, UnrecordedRetention(loaded));
+    rules = LongerOf(rules, unrecorded);
+  }
+  return records.Longest(rules);
 }
 
 absl::Status ShortenRetention(const Repository& loaded) {
@@ -294,6 +395,11 @@ absl::Status RecordStores(const Repository& backups) {
                                                       : stores[i].status,
                                 "store " + stores[i].name));
   }
+  // Only once the successors have something to be found by.
+  if (!first.ok()) return first;
+  first = TellFormerStores(backups, [&](stores::Store& former) {
+    return RecordStoresIn(backups, former, all, writer, keys.signing);
+  });
   return first;
 }
 

@@ -17,6 +17,9 @@ namespace repository {
 absl::Status RecordRetention(const Repository& backups);
 absl::Status RecordStores(const Repository& backups);
 
+// The window while a keeper runs that records none: a hundred years.
+inline constexpr base::Duration kUnknownWindow = std::chrono::hours(24 * 365 * 100);
+
 // For each rule, the longest that the configuration or a readable store of `loaded` has.
 absl::StatusOr<config::Retention> RetentionInForce(const Repository& loaded);
 // Puts the configuration's retention in the place of all that is recorded.

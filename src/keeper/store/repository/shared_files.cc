@@ -92,8 +92,7 @@ void ShareFolders(const std::string& state_dir, const std::vector<std::string>& 
   std::vector<std::string> guarded = prefixes;
   if (!state_dir.empty()) {
     guarded.pop_back();
-    for (const char* part : {"clusters/", "scratch/", "rewrap/"})
-      guarded.push_back(prefixes.back() + part);
+    for (const char* part : {"clusters/", "scratch/"}) guarded.push_back(prefixes.back() + part);
   }
   TheSharedFiles().Guard(std::move(guarded));
   TheSharedFiles().Share(std::move(prefixes), base::JoinPath(state_dir, "scratch") + "/");

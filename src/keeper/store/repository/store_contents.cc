@@ -7,6 +7,8 @@
 
 #include "base/status.h"
 #include "catalog/inventory.h"
+#include "ledger/log_reader.h"
+#include "repository/kit_folder.h"
 #include "repository/store_setup.h"
 
 namespace repository {
@@ -36,6 +38,17 @@ absl::StatusOr<std::vector<std::string>> ClustersIn(Environment env, const confi
         "this is the folder of one cluster: the store is the folder above it");
   }
   return clusters;
+}
+
+absl::StatusOr<std::vector<stores::ObjectInfo>> ObjectsOfCluster(
+    stores::Store& store, const std::string& cluster, const ledger::NextDeadline& deadline) {
+  std::vector<stores::ObjectInfo> objects;
+  const auto add = [&](const stores::ObjectInfo& object) { objects.push_back(object); };
+  for (const std::string& name : {cluster, cluster + std::string(kImportsEnding)}) {
+    RETURN_IF_ERROR(ledger::ListAll(store, name + "/", deadline, add));
+    RETURN_IF_ERROR(ledger::ListAll(store, name + "=", deadline, add));
+  }
+  return objects;
 }
 
 absl::StatusOr<std::vector<std::string>> HiddenLogHeads(Environment env, const config::Store& store,

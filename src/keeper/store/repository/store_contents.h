@@ -14,6 +14,10 @@ namespace repository {
 // the folder of one cluster.
 absl::StatusOr<std::vector<std::string>> ClustersIn(Environment env, const config::Store& store);
 
+// All that belongs to a cluster: its folder, that of its imports, and those beside the two.
+absl::StatusOr<std::vector<stores::ObjectInfo>> ObjectsOfCluster(
+    stores::Store& store, const std::string& cluster, const ledger::NextDeadline& deadline);
+
 // The heads of a cluster's logs that delete markers hide. The keeper never deletes a head where
 // versions are kept, so somebody else deleted backups. Empty for a folder, and where versions
 // cannot be listed.

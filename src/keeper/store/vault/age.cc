@@ -167,15 +167,4 @@ absl::Status AgeSource::WhyNot(bool last) const {
                           "age payload: chunk {}, at byte {}, is damaged or cut off", chunks_, at);
 }
 
-absl::Status RewrapStream(std::span<const Identity> identities,
-                          std::span<const Recipient> recipients, base::Random& random, Source& from,
-                          Sink& to) {
-  std::string following;
-  ASSIGN_OR_RETURN(const std::string old, ReadHeader(from, &following));
-  ASSIGN_OR_RETURN(const std::string header, Rewrap(old, identities, recipients, random));
-  RETURN_IF_ERROR(to.Write(header));
-  RETURN_IF_ERROR(to.Write(following));
-  return Copy(from, to).status();
-}
-
 }  // namespace vault

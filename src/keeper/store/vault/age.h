@@ -72,9 +72,4 @@ class AgeSource final : public Source {
   absl::Status failure_;
 };
 
-// Copies an object under a new header (see Rewrap); `to` is not finished.
-absl::Status RewrapStream(std::span<const Identity> identities,
-                          std::span<const Recipient> recipients, base::Random& random, Source& from,
-                          Sink& to);
-
 }  // namespace vault

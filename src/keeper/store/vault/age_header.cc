@@ -257,10 +257,4 @@ absl::StatusOr<std::string> ReadHeader(Source& from, std::string* following) {
   }
 }
 
-absl::StatusOr<std::string> Rewrap(std::string_view header, std::span<const Identity> identities,
-                                   std::span<const Recipient> recipients, base::Random& random) {
-  ASSIGN_OR_RETURN(const FileKey file_key, OpenHeader(header, identities));
-  return MakeHeader(file_key, recipients, random);
-}
-
 }  // namespace vault

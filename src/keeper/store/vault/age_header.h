@@ -57,10 +57,4 @@ absl::StatusOr<FileKey> OpenHeader(std::string_view text, std::span<const Identi
 // Reads the header off the source. `following` receives what was read behind it.
 absl::StatusOr<std::string> ReadHeader(Source& from, std::string* following);
 
-// A header for the same file key and other recipients, so that the payload behind it may stay.
-// Whoever could read the old header can still read that copy: this adds readers, it revokes
-// nothing.
-absl::StatusOr<std::string> Rewrap(std::string_view header, std::span<const Identity> identities,
-                                   std::span<const Recipient> recipients, base::Random& random);
-
 }  // namespace vault

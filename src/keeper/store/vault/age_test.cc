@@ -172,23 +172,6 @@ TEST_F(AgeTest, ErrorsAreFinal) {
   }
 }
 
-TEST_F(AgeTest, RewrapChangesWhoOpensItAndNothingElse) {
-  const std::string plain = TestBytes(100'000);
-  const std::string sealed = Encrypt(plain);
-  base::SeededRandom random(9);
-  StringSource from(sealed);
-  std::string rewrapped;
-  StringSink to(&rewrapped, kTestBytesMax);
-  ASSERT_OK(RewrapStream({&identity_, 1}, {&other_.recipient(), 1}, random, from, to));
-  EXPECT_THAT(AgeDecrypt({&other_, 1}, rewrapped), IsOkAndHolds(plain));
-  EXPECT_THAT(Decrypt(rewrapped), StatusIs(absl::StatusCode::kPermissionDenied));
-  EXPECT_EQ(rewrapped.substr(PayloadStart(rewrapped) - 16),
-            sealed.substr(PayloadStart(sealed) - 16));
-  StringSource again(sealed);
-  EXPECT_THAT(RewrapStream({&other_, 1}, {&other_.recipient(), 1}, random, again, to),
-              StatusIs(absl::StatusCode::kPermissionDenied));
-}
-
 // Both ways with the program everybody has.
 class StockAgeTest : public AgeTest {
  protected:

@@ -63,7 +63,22 @@ absl::Status VerifyingKey::Verify(std::string_view message, const Signature& sig
     return base::MakeStatus(absl::StatusCode::kDataLoss, "the signature is not that of key {}",
                             Id());
   }
-  return absl::OkStatus();
+  if (marks_ == nullptr || marks_->contains(MarkOf(Id(), signature))) return absl::OkStatus();
+  return base::MakeStatus(absl::StatusCode::kPermissionDenied,
+                          "signed by key {} after it was revoked", Id());
+}
+
+VerifyingKey VerifyingKey::LimitedTo(std::shared_ptr<const SignatureMarks> marks) const {
+  VerifyingKey key(bytes_);
+  key.marks_ = std::move(marks);
+  return key;
+}
+
+SignatureMark MarkOf(std::string_view key_id, const Signature& signature) {
+  const base::Digest digest = base::Sha256(fmt::format("{} {}", key_id, ToBase64(signature)));
+  SignatureMark mark;
+  std::memcpy(mark.data(), digest.data(), mark.size());
+  return mark;
 }
 
 SigningKey SigningKey::FromSeed(const Key& seed) {

@@ -10,6 +10,8 @@
 
 #include <array>
 #include <cstdint>
+#include <memory>
+#include <set>
 #include <string>
 #include <string_view>
 
@@ -23,6 +25,12 @@ namespace vault {
 
 using Signature = std::array<uint8_t, 64>;
 
+// Stands for one signature of one key. Nobody can make another message that has it.
+using SignatureMark = std::array<uint8_t, 16>;
+using SignatureMarks = std::set<SignatureMark>;
+// `key_id` is a VerifyingKey's Id().
+SignatureMark MarkOf(std::string_view key_id, const Signature& signature);
+
 class VerifyingKey {
  public:
   explicit VerifyingKey(const Point& bytes) : bytes_(bytes) {}
@@ -31,13 +39,19 @@ class VerifyingKey {
   std::string ToString() const;
   // The first 8 bytes in hex: enough to tell keys apart, too little to trust one by.
   std::string Id() const;
-  // DataLoss when the signature is not this key's under the message.
+  // DataLoss when the signature is not this key's under the message; PermissionDenied when it is,
+  // but the key is limited to others.
   absl::Status Verify(std::string_view message, const Signature& signature) const;
   const Point& bytes() const { return bytes_; }
-  bool operator==(const VerifyingKey&) const = default;
+  // For a key that was revoked: only these signatures of it count. A limit is not part of
+  // ToString(), nor of a comparison.
+  VerifyingKey LimitedTo(std::shared_ptr<const SignatureMarks> marks) const;
+  bool limited() const { return marks_ != nullptr; }
+  bool operator==(const VerifyingKey& other) const { return bytes_ == other.bytes_; }
 
  private:
   Point bytes_;
+  std::shared_ptr<const SignatureMarks> marks_;
 };
 
 class SigningKey {

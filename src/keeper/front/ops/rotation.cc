@@ -1,0 +1,357 @@
+#include "ops/rotation.h"
+
+#include <fmt/format.h>
+
+#include <algorithm>
+#include <map>
+#include <optional>
+#include <set>
+#include <utility>
+
+#include "base/sha256.h"
+#include "base/status.h"
+#include "ops/authority.h"
+#include "ops/former_keys.h"
+#include "repository/keyring.h"
+#include "repository/signature_lists.h"
+
+namespace ops {
+namespace {
+
+using Keepers = std::vector<ParsedKeeper>;
+
+// By the names of all clusters that they back up.
+absl::StatusOr<std::map<std::string, Keepers>> KeepersByCluster(
+    const std::vector<ClusterKeepers>& clusters) {
+  std::map<std::string, Keepers> all;
+  std::set<std::pair<std::string, std::string>> seen;
+  for (const ClusterKeepers& cluster : clusters) {
+    all.try_emplace(cluster.cluster);
+    for (const FoundKeeper& found : cluster.keepers) {
+      ASSIGN_OR_RETURN(const ParsedKeeper keeper, ParseKeeper(found));
+      if (keeper.config.FindCluster(cluster.cluster) == nullptr) {
+        return Failure(kUsage, fmt::format("the keeper of {} does not back up `{}`", found.host,
+                                           cluster.cluster));
+      }
+      if (!seen.emplace(found.host, found.config_path).second) continue;
+      for (const config::Cluster& one : keeper.config.clusters) all[one.name].push_back(keeper);
+    }
+  }
+  return all;
+}
+
+// The same store with the credentials of this machine, if it has any for it.
+config::Store StoreAsReachedHere(base::Files& files, const config::Config& here,
+                                 config::Store store) {
+  for (const config::Store& known : here.stores) {
+    if (config::PortableLocation(known) == config::PortableLocation(store)) return known;
+  }
+  // A keeper's configuration must not make this machine run a program.
+  if (store.credentials.source != config::Secret::Source::kFile ||
+      !base::Exists(files, store.credentials.where)) {
+    store.credentials = {};
+    store.profile.clear();
+  }
+  if (!base::Exists(files, store.ca_file)) store.ca_file.clear();
+  store.role = config::Store::Role::kNone;
+  store.prune_credentials_file.clear();
+  store.mount_point.clear();
+  return store;
+}
+
+// The keepers say where they write. A stolen kit may have recorded anything.
+absl::Status AddStoresOfKeepers(base::Files& files, const std::string& name, const Keepers& keepers,
+                                config::Config* config) {
+  for (const ParsedKeeper& keeper : keepers) {
+    for (const std::string& theirs : keeper.config.FindCluster(name)->stores) {
+      const config::Store store =
+          StoreAsReachedHere(files, *config, *keeper.config.FindStore(theirs));
+      if (config->FindCluster(name) == nullptr) {
+        ASSIGN_OR_RETURN(config::Cluster added, config::ClusterOf({.name = name}, store));
+        added.stores.clear();
+        added.verify.every = base::Duration(0);
+        config->clusters.push_back(std::move(added));
+      }
+      config::Cluster& cluster = *std::ranges::find(config->clusters, name, &config::Cluster::name);
+      const std::vector<StoreLocation> known = PortableStores(*config, cluster);
+      const bool is_elsewhere =
+          store.type == config::Store::Type::kFile && !base::Exists(files, store.path);
+      if (std::ranges::count(known, config::PortableLocation(store).location,
+                             &StoreLocation::location) > 0 ||
+          (is_elsewhere && !known.empty())) {
+        continue;
+      }
+      cluster.stores.push_back(AddStore(store, config));
+      if (!is_elsewhere) cluster.unusable.clear();
+    }
+  }
+  if (config->FindCluster(name) != nullptr) return absl::OkStatus();
+  return Failure(kUsage, fmt::format("the kit has no cluster `{}`", name));
+}
+
+std::string KitFingerprint(const config::Kit& kit, Renewal why) {
+  std::string keys = kit.Signer();
+  for (const vault::Identity& identity : kit.identities) keys += identity.recipient().ToString();
+  if (!kit.signing.has_value()) keys += kit.clusters.front().signers.front();
+  return fmt::format("{} {}", why == Renewal::kStolen ? "stolen" : "upgraded",
+                     base::DigestToHex(base::Sha256(keys)).substr(0, 16));
+}
+
+// The newest kit in the folder with that mark. Other files there need not be kits.
+std::optional<std::pair<std::string, config::Kit>> KitThatReplaces(base::Files& files,
+                                                                   const std::string& folder,
+                                                                   const std::string& mark) {
+  std::vector<std::string> names = files.List(folder).value_or(std::vector<std::string>());
+  std::erase_if(names, [](const std::string& name) { return !name.starts_with("recovery-kit"); });
+  std::ranges::sort(names, std::ranges::greater(),
+                    [](const std::string& name) { return std::pair(name.size(), name); });
+  for (const std::string& name : names) {
+    const std::string path = base::JoinPath(folder, name);
+    const absl::StatusOr<config::Kit> kit = ReadKit(files, path);
+    if (kit.ok() && kit->signing.has_value() && kit->replaces == mark) return std::pair(path, *kit);
+  }
+  return std::nullopt;
+}
+
+class Rotation {
+ public:
+  Rotation(const Context& context, Renewal why, config::Kit kit,
+           std::map<std::string, Keepers> keepers)
+      : context_(context),
+        why_(why),
+        old_(std::move(kit)),
+        keepers_(std::move(keepers)),
+        config_(context.config) {}
+
+  absl::StatusOr<OpenedKit> Begin() {
+    for (const auto& [name, keepers] : keepers_)
+      RETURN_IF_ERROR(AddStoresOfKeepers(context_.env.files, name, keepers, &config_));
+    for (const config::Cluster& cluster : config_.clusters) {
+      if (NeedsNewKit()) keepers_.try_emplace(cluster.name);
+    }
+    const auto earlier =
+        NeedsNewKit() ? KitThatReplaces(context_.env.files, Folder(), KitFingerprint(old_, why_))
+                      : std::nullopt;
+    if (earlier.has_value()) {
+      const OpenedKit next = OpenedAs(earlier->first, earlier->second, config_);
+      ASSIGN_OR_RETURN(const bool finished, IsFinished(next, earlier->second));
+      // The old kit was given for another theft, so the one that has replaced it goes too.
+      if (why_ == Renewal::kStolen && finished) {
+        const Context of_next =
+            next.ContextOf(context_.env, context_.cluster.name, context_.messages);
+        return Rotation(of_next, why_, earlier->second, keepers_).Begin();
+      }
+    }
+    for (const auto& [name, keepers] : keepers_) {
+      ASSIGN_OR_RETURN(former_[name],
+                       FindFormerKeys(ContextFor(context_, config_, *config_.FindCluster(name)),
+                                      old_, why_, keepers));
+    }
+
+    kit_ = earlier.has_value() ? earlier->second : NextKit();
+    std::string path = earlier.has_value() ? earlier->first : context_.kit;
+    if (!earlier.has_value() && (NeedsNewKit() || HasNewCluster())) {
+      const auto written = WriteKit(context_.env, Folder(), kit_);
+      if (!written.ok()) return WithExit(kUsage, written.status());
+      path = *written;
+    }
+    OpenedKit opened = OpenedAs(path, kit_, config_);
+    opened.must_be_saved = path != context_.kit;
+    for (config::Cluster& cluster : opened.config.clusters) {
+      if (why_ == Renewal::kStolen) cluster.signers.clear();
+    }
+    if (why_ == Renewal::kStolen) opened.config.trusted_signers.clear();
+    for (const auto& [name, keepers] : keepers_) {
+      const absl::Status begun =
+          BeginCluster(opened.ContextOf(context_.env, name, context_.messages));
+      if (begun.ok()) continue;
+      return WithExit(ExitOf(begun), base::Annotate(begun, "cluster " + name));
+    }
+    if (why_ == Renewal::kStolen && old_.signing.has_value()) RETURN_IF_ERROR(RetireOldKit());
+    return opened;
+  }
+
+ private:
+  bool NeedsNewKit() const { return why_ == Renewal::kStolen || !old_.signing.has_value(); }
+  std::string Folder() const { return FolderOfKit(context_.kit); }
+  bool HasNewCluster() const { return config_.clusters.size() > context_.config.clusters.size(); }
+
+  absl::StatusOr<bool> IsFinished(const OpenedKit& next, const config::Kit& kit) const {
+    for (const auto& [name, keepers] : keepers_) {
+      ASSIGN_OR_RETURN(
+          Authority authority,
+          Authority::Begin(next.ContextOf(context_.env, name, context_.messages), kit));
+      if (authority.is_new() || !authority.record().revoking.empty()) return false;
+    }
+    return true;
+  }
+
+  config::Kit NextKit() const {
+    config::Kit kit = old_;
+    for (const auto& [name, former] : former_) {
+      config::KitCluster& cluster = ClusterOfKit(name, &kit);
+      cluster.stores = former.stores;
+      if (why_ == Renewal::kStolen) cluster.signers.clear();
+    }
+    if (!NeedsNewKit()) return kit;
+    kit.replaces = KitFingerprint(old_, why_);
+    kit.signing = vault::SigningKey::Generate(context_.env.random);
+    // An upgraded kit needs a new one too: the old one may have to go into a keyring, and further
+    // clusters must not be encrypted to what this one's nodes can open.
+    if (why_ == Renewal::kStolen || !kit.identities.empty())
+      kit.identities.push_back(vault::Identity::Generate(context_.env.random));
+    return kit;
+  }
+
+  absl::Status BeginCluster(const Context& context) {
+    const std::string& name = context.cluster.name;
+    const FormerKeys& former = former_.at(name);
+    ASSIGN_OR_RETURN(Authority authority, Authority::Begin(context, kit_));
+    repository::KitRecord& record = authority.record();
+    const bool is_new = authority.is_new();
+    if (is_new) {
+      for (const auto& [other, keys] : former_) record.SetStoresOf(other, keys.stores);
+      record.former_stores = former.former_stores;
+      record.successor = former.successor;
+    }
+    if (is_new || why_ != Renewal::kStolen) RETURN_IF_ERROR(CarryTrustOver(authority, former));
+
+    std::vector<vault::Identity> identities = former.identities;
+    if (why_ == Renewal::kUpgrade) {
+      if (is_new) Adopt(name, former, &record, &identities);
+    } else if (is_new || (why_ == Renewal::kRoutine && !record.rotating)) {
+      Replace(context, former, &record, &identities);
+    }
+    RETURN_IF_ERROR(authority.Keep(identities));
+    const std::vector<StoreLocation> stores = record.StoresOf(name);
+    RETURN_IF_ERROR(authority.Save());
+    // The clusters that are not rotated must tell of one that is new to the kit.
+    if (is_new && !NeedsNewKit()) AnnounceCluster(context, kit_, {.name = name, .stores = stores});
+    return absl::OkStatus();
+  }
+
+  absl::Status CarryTrustOver(Authority& authority, const FormerKeys& former) const {
+    repository::KitRecord& record = authority.record();
+    record.revoked.insert(former.revoked.begin(), former.revoked.end());
+    record.replaced_recipients.insert(former.replaced_recipients.begin(),
+                                      former.replaced_recipients.end());
+    vault::SignatureMarks marks = former.listed;
+    if (why_ == Renewal::kStolen) {
+      for (const auto& [signer, host] : former.signers) record.revoking.insert(signer);
+      record.revoked.insert(record.revoking.begin(), record.revoking.end());
+      ASSIGN_OR_RETURN(vault::SignatureMarks existing,
+                       repository::CollectSignatures(authority.folders(), record.revoking));
+      marks.merge(existing);
+    }
+    for (const auto& [signer, host] : former.signers) {
+      if (!record.revoked.contains(signer) && signer != kit_.Signer())
+        record.signers.try_emplace(signer, repository::KitRecord::Endorsement{.host = host});
+    }
+    return repository::ListSignatures(authority.folders(), std::move(marks), authority.key());
+  }
+
+  // Clusters that share a keeper share its identity.
+  const vault::Identity& NewIdentityFor(const std::string& name) {
+    std::set<std::string> group = {name};
+    for (size_t before = 0; before != group.size();) {
+      before = group.size();
+      for (const std::string& member : std::set(group)) {
+        for (const ParsedKeeper& keeper : keepers_.at(member)) {
+          for (const config::Cluster& cluster : keeper.config.clusters) group.insert(cluster.name);
+        }
+      }
+    }
+    return new_identities_
+        .try_emplace(*group.begin(), vault::Identity::Generate(context_.env.random))
+        .first->second;
+  }
+
+  void Adopt(const std::string& name, const FormerKeys& former, repository::KitRecord* record,
+             std::vector<vault::Identity>* identities) {
+    if (former.is_encrypted) {
+      const vault::Identity* const in_use =
+          repository::FindIdentity(*identities, former.recipient_in_use);
+      const vault::Identity identity = in_use != nullptr ? *in_use : NewIdentityFor(name);
+      repository::AddIdentity(identity, identities);
+      record->recipient = identity.recipient().ToString();
+      record->other_recipients = former.other_recipients;
+    }
+    for (const ParsedKeeper& keeper : keepers_.at(name)) {
+      if (keeper.signer.empty() || record->revoked.contains(keeper.signer)) continue;
+      record->signers[keeper.signer] = {keeper.host, record->recipient, /*as_found=*/true};
+    }
+  }
+
+  void Replace(const Context& context, const FormerKeys& former, repository::KitRecord* record,
+               std::vector<vault::Identity>* identities) {
+    const bool is_stolen = why_ == Renewal::kStolen;
+    record->rotating = true;
+    // Without encryption no new recipient tells the old keys from the new ones.
+    for (auto& [signer, endorsement] : record->signers)
+      endorsement = {.host = endorsement.host, .recipient = "none"};
+    if (!former.is_encrypted) return;
+    record->replaced_recipients.insert(former.keepers_recipients.begin(),
+                                       former.keepers_recipients.end());
+    for (size_t i = 0; i + 1 < kit_.identities.size(); ++i)
+      record->replaced_recipients.insert(kit_.identities[i].recipient().ToString());
+    record->other_recipients = is_stolen ? std::vector<std::string>() : former.other_recipients;
+    for (const std::string& other :
+         is_stolen ? former.other_recipients : std::vector<std::string>()) {
+      record->replaced_recipients.insert(other);
+      context.messages.Warn(fmt::format(
+          "new backups of `{}` are not encrypted to {} any more: nothing tells that it is safe",
+          context.cluster.name, other));
+    }
+    const vault::Identity& identity = NewIdentityFor(context.cluster.name);
+    identities->push_back(identity);
+    record->recipient = identity.recipient().ToString();
+  }
+
+  // So that nobody sets up a keeper with it by mistake. It does not stop a thief.
+  absl::Status RetireOldKit() const {
+    for (const auto& [name, keepers] : keepers_) {
+      ASSIGN_OR_RETURN(
+          Authority authority,
+          Authority::Begin(ContextFor(context_, config_, *config_.FindCluster(name)), old_));
+      authority.record().kit_replaced = true;
+      RETURN_IF_ERROR(authority.Save());
+    }
+    return absl::OkStatus();
+  }
+
+  const Context& context_;
+  const Renewal why_;
+  const config::Kit old_;
+  std::map<std::string, Keepers> keepers_;  // by each cluster that is covered
+  config::Config config_;                   // with the old kit, and the keepers' stores
+  std::map<std::string, FormerKeys> former_;
+  config::Kit kit_;  // from here on
+  std::map<std::string, vault::Identity> new_identities_;
+};
+
+}  // namespace
+
+absl::StatusOr<OpenedKit> BeginRotation(const Context& context, Renewal why,
+                                        const std::vector<ClusterKeepers>& clusters) {
+  if (context.kit.empty()) return Failure(kUsage, "give the recovery kit with --kit");
+  ASSIGN_OR_RETURN(config::Kit kit, ReadKit(context.env.files, context.kit));
+  ASSIGN_OR_RETURN(auto keepers, KeepersByCluster(clusters));
+  return Rotation(context, why, std::move(kit), std::move(keepers)).Begin();
+}
+
+absl::Status FinishRotation(const Context& context) {
+  ASSIGN_OR_RETURN(Authority authority, Authority::Open(context));
+  repository::KitRecord& record = authority.record();
+  if (!record.revoking.empty()) {
+    RETURN_IF_ERROR(CheckBucketsAnswer(context, authority.folders().stores()));
+    ASSIGN_OR_RETURN(vault::SignatureMarks marks,
+                     repository::CollectSignatures(authority.folders(), record.revoking));
+    RETURN_IF_ERROR(
+        repository::ListSignatures(authority.folders(), std::move(marks), authority.key()));
+  }
+  record.revoking.clear();
+  record.rotating = false;
+  return authority.Save();
+}
+
+}  // namespace ops

@@ -1,0 +1,37 @@
+// Replacing keys touches the kit, the stores and every keeper, and may be interrupted anywhere.
+// This is what it does to the first two; its progress is in the stores. The order is:
+// BeginRotation, RenewKeeper and a restart for each keeper, FinishRotation. Blocking; any thread.
+#pragma once
+
+#include <string>
+#include <vector>
+
+#include "absl/status/statusor.h"
+#include "ops/context.h"
+#include "ops/keeper_keys.h"
+#include "ops/kit.h"
+
+namespace ops {
+
+enum class Renewal {
+  kUpgrade,  // the kit gets a signing key, and endorses the keys that the keepers have
+  kRoutine,  // a new identity and new signing keys; a kit that cannot sign is upgraded too
+  kStolen,   // also a new kit, for all its clusters; every earlier signer is revoked
+};
+
+struct ClusterKeepers {
+  std::string cluster;
+  std::vector<FoundKeeper> keepers;  // those that could be read
+};
+
+// `context` is that of any cluster of the kit. Clusters that share a keeper with one of `clusters`
+// are covered too. It continues a rotation that is unfinished. A new kit is written before anything
+// else, beside the old one, where a repeated command finds it.
+absl::StatusOr<OpenedKit> BeginRotation(const Context& context, Renewal why,
+                                        const std::vector<ClusterKeepers>& clusters);
+
+// For each cluster, with a context of that result. After a theft it lists what the old keys have
+// signed meanwhile, for the last time. It does nothing where no rotation has begun.
+absl::Status FinishRotation(const Context& context);
+
+}  // namespace ops

@@ -1,0 +1,31 @@
+// A stolen signing key must not sign anything new, but the backups that it signed before must stay.
+// No date can tell the two apart, since the thief chooses it. So the kit lists the signatures that
+// exist, and only those count from then on. Format: docs/keeper/formats.md. Blocking; one thread.
+#pragma once
+
+#include <set>
+#include <string>
+#include <string_view>
+
+#include "absl/status/statusor.h"
+#include "repository/kit_folder.h"
+#include "vault/signing.h"
+
+namespace repository {
+
+// Pure. DataLoss.
+absl::StatusOr<vault::SignatureMarks> DecodeSignatureList(std::string_view line);
+
+// All that this kit has listed.
+vault::SignatureMarks ReadSignatureLists(KitFolders& folders, const vault::VerifyingKey& kit);
+
+// Those that these signers have on any object of the cluster and its imports, in the stores of
+// `folders` that are open. It reads every signed object, and no backup.
+absl::StatusOr<vault::SignatureMarks> CollectSignatures(const KitFolders& folders,
+                                                        const std::set<std::string>& signers);
+
+// Adds those that the kit has not listed yet.
+absl::Status ListSignatures(KitFolders& folders, vault::SignatureMarks marks,
+                            const vault::SigningKey& kit);
+
+}  // namespace repository
