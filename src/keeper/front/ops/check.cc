@@ -158,7 +158,7 @@ void CheckBucket(repository::Environment env, const config::Store& store,
     checks.Warning(
         what,
         "objects cannot be overwritten, so a removed end of a log goes unnoticed, and `status` "
-        "takes an idle cluster for unprotected: allow overwriting */log/head.json");
+        "takes an idle cluster for unprotected: allow overwriting */log/head*.json");
   }
   if (!probed->sweep.ok()) {
     checks.Warning(what, fmt::format("abandoned multipart uploads cannot be removed, so give the "

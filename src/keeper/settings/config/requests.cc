@@ -21,7 +21,7 @@ MonthlyRequests RequestsOfKeeper(const Policy& policy, bool first) {
     month.writes += times * writes;
     month.reads += times * reads;
   };
-  add(minutes(1), 2, 3);  // the log and its head
+  add(minutes(1), 3, 3);  // the log, its head and the verdict
   add(policy.full_every, 8, 6);
   // Reading the catalog for the verdict, roll-ups and retention.
   add(minutes(10), policy.archive() ? 30 : 15, policy.archive() ? 200 : 50);

@@ -167,6 +167,7 @@ std::optional<vault::VerifyingKey> KeyNamedByHead(std::string_view bytes) {
 
 std::string EncodeHead(const Place& place, const Head& head, const vault::SigningKey& key) {
   json line = {{"seq", head.seq},
+               {"number", head.number},
                {"sha256", head.sha256},
                {"at", base::Rfc3339(head.at)},
                {"chunks", json::array()},
@@ -193,6 +194,7 @@ absl::StatusOr<Head> DecodeHead(const Place& place, std::string_view bytes,
   Head head;
   const absl::Status read = ReadJsonLine(*line, [&](Fields& in) {
     head.seq = in.Count("seq");
+    head.number = in.Count("number", false);
     head.sha256 = in.Text("sha256");
     head.at = in.Moment("at");
     head.watched = {.revision = in.Revision("watched_revision"), .at = in.Moment("watched_at")};

@@ -15,6 +15,7 @@
 #include "ledger/compact.h"
 #include "ledger/findings.h"
 #include "ledger/gatherer.h"
+#include "ledger/heads.h"
 #include "ledger/locate.h"
 #include "ledger/names.h"
 #include "ledger/recover.h"
@@ -309,7 +310,7 @@ class Loader {
       const uint64_t end = catalog_.checkpoint.logs.at(folder).end.seq;
       const auto old = [&](const std::string& name) {
         const std::optional<SeqRange> range = ChunkRange(name);
-        return range.has_value() ? range->last <= end : name == HeadName(log->second.place);
+        return range.has_value() ? range->last <= end : HeadGeneration(name).has_value();
       };
       const auto unchanged = [&](const FoundCopy& copy) {
         return std::ranges::all_of(copy.objects, old);
@@ -335,7 +336,7 @@ class Loader {
     for (const FoundCopy& copy : log.copies) {
       for (const std::string& name : copy.objects) {
         const auto range = ChunkRange(name);
-        if (range.has_value() ? range->first != 1 : name != HeadName(log.place)) continue;
+        if (range.has_value() ? range->first != 1 : !HeadGeneration(name).has_value()) continue;
         const auto bytes = Peek(copy, name);
         if (!bytes.ok()) continue;
         const auto key =

@@ -7,7 +7,7 @@
 //   <cluster>/<timeline>/<writer>/log/head.json
 //       the number and digest of the newest record, the newest chunks, how far the archive has
 //       seen, signed; replaced every minute, so that a cut tail and a keeper that stands still both
-//       show
+//       show. Later ones have other names: heads.h
 //
 // Chunks may overlap (two processes shipped at once, or small chunks were merged). Each is signed
 // for itself, so the loss of one costs no record of another.
@@ -113,6 +113,7 @@ struct Head {
   // The newest ones that its writer sent to this store, oldest first: a listing may not show them
   // yet. Merged ones may have taken their place. Heads of older keepers name none.
   std::vector<SeqRange> chunks;
+  uint64_t number = 0;  // about so many heads came before it in this store
 };
 std::string EncodeHead(const Place& place, const Head& head, const vault::SigningKey& key);
 absl::StatusOr<Head> DecodeHead(const Place& place, std::string_view bytes,

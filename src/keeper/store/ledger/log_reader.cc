@@ -11,6 +11,7 @@
 #include <variant>
 
 #include "base/status.h"
+#include "ledger/heads.h"
 #include "ledger/names.h"
 #include "ledger/salvage.h"
 
@@ -113,11 +114,11 @@ class LogMerger {
   }
 
   void ReadHead(size_t source) {
-    const auto bytes = stores::GetBytes(*sources_[source].store, HeadName(place_), kHeadBytesMax,
-                                        options_.deadline());
+    auto [generation, bytes, head] = ReadNewestHead(*sources_[source].store, place_,
+                                                    NewestHeadGeneration(sources_[source].listed),
+                                                    options_.trusted, options_.deadline);
     if (StoreFailed(bytes.status())) copies_[source].failure = bytes.status();
-    absl::StatusOr<Head> head =
-        bytes.ok() ? DecodeHead(place_, *bytes, options_.trusted) : bytes.status();
+    copies_[source].head_generation = generation;
     progress_[source].head = head.status();
     copies_[source].untrusted |= bytes.ok() && absl::IsPermissionDenied(head.status());
     if (!head.ok()) return;
@@ -299,7 +300,8 @@ class LogMerger {
     if (!opens_) finding(fmt::format("{}: the log does not begin with its opening", folder));
 
     if (!copy.head.has_value()) {
-      return finding(fmt::format("{}: {}; the log ends with record {}", HeadName(place_),
+      return finding(fmt::format("{}: {}; the log ends with record {}",
+                                 HeadName(place_, copy.head_generation),
                                  base::Message(progress_[source].head), last));
     }
     const Head& head = *copy.head;

@@ -45,6 +45,7 @@ struct LogCopy {
   std::vector<SeqRange> skipped;    // chunks that were not read: the checkpoint covers them
   std::vector<SeqRange> decisions;  // intact copies; only a thorough reading finds them
   std::optional<Head> head;
+  uint64_t head_generation = 0;       // see heads.h
   std::vector<std::string> findings;  // what is wrong, a line each, naming object and record
   bool untrusted = false;             // some of it is signed by a key that is not trusted
 };

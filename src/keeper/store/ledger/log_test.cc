@@ -6,6 +6,7 @@
 #include "base/random.h"
 #include "base/sha256.h"
 #include "base/testing.h"
+#include "ledger/heads.h"
 #include "ledger/inventory_builder.h"
 #include "ledger/load.h"
 #include "ledger/log_reader.h"
@@ -14,6 +15,7 @@
 #include "stores/decorators.h"
 #include "stores/file_store.h"
 #include "stores/testing/manual_time.h"
+#include "stores/testing/memory_store.h"
 #include "support/memory_files.h"
 
 namespace ledger {
@@ -553,6 +555,61 @@ TEST_F(LogTest, ATailThatIsCutIsFoundThoughTheHeadNamesItsChunks) {
     EXPECT_THAT(contents.findings, Contains(HasSubstr(ChunkName(kPlace, {8, 8}))));
     EXPECT_THAT(contents.findings,
                 Contains(HasSubstr("the log's tail is missing: the head speaks of 9 records, 7")));
+  }
+}
+
+class VersionCountingStore final : public stores::Decorator {
+ public:
+  VersionCountingStore() : Decorator(std::make_unique<stores::MemoryStore>(base::SystemClock())) {}
+  absl::Status Replace(std::string_view name, std::string_view bytes,
+                       const stores::Deadline& deadline) override {
+    int& count = versions[std::string(name)];
+    if (overwrites_only_first && count > 0 && name != HeadName(kPlace))
+      return absl::AlreadyExistsError("it exists");
+    ++count;
+    return Decorator::Replace(name, bytes, deadline);
+  }
+
+  std::map<std::string, int> versions;
+  bool overwrites_only_first = false;
+};
+
+TEST_F(LogTest, NoHeadGetsAThousandVersionsAndRemovingTheNewestShows) {
+  VersionCountingStore bucket;
+  ASSERT_OK(Open()->Append({Opened{.cluster = "prod"}}));
+  int64_t revision = 0;
+  for (int restart = 0; restart < 9; ++restart) {
+    const auto log = Open();
+    for (int minute = 0; minute < 150; ++minute)
+      ASSERT_OK(log->SignHead("bucket", bucket, {.revision = ++revision}, deadline()));
+    ASSERT_OK(log->MergeChunks(bucket, bucket, deadline));
+    const Contents read = Read(bucket, kPlace, NamesIn(bucket));
+    ASSERT_THAT(read.findings, IsEmpty());
+    ASSERT_EQ(read.head->watched.revision, revision);
+  }
+  for (const auto& [name, versions] : bucket.versions)
+    EXPECT_LE(versions, kHeadsOfName + 1) << name;
+  std::vector<std::string> names = NamesIn(bucket);
+  EXPECT_THAT(names, testing::UnorderedElementsAre(ChunkName(kPlace, {1, 1}), HeadName(kPlace),
+                                                   HeadName(kPlace, 2), HeadName(kPlace, 3)));
+  std::erase(names, HeadName(kPlace, 3));
+  EXPECT_EQ(Read(bucket, kPlace, names).head->watched.revision, revision) << "the listing lags";
+
+  for (const uint64_t generation : {3u, 2u}) {
+    ASSERT_OK(bucket.Delete(HeadName(kPlace, generation), deadline()));
+    EXPECT_THAT(Read(bucket, kPlace, NamesIn(bucket)).findings, Contains(HasSubstr("/head-")));
+  }
+}
+
+TEST_F(LogTest, ABucketThatOverwritesOnlyTheFirstNameHasTheNewestHead) {
+  VersionCountingStore bucket;
+  bucket.overwrites_only_first = true;
+  ASSERT_OK(Open()->Append({Opened{.cluster = "prod"}}));
+  for (int64_t revision = 1; revision <= 900;) {
+    const auto log = Open();
+    for (int minute = 0; minute < 100; ++minute)
+      ASSERT_OK(log->SignHead("bucket", bucket, {.revision = revision++}, deadline()));
+    EXPECT_EQ(Read(bucket, kPlace, NamesIn(bucket)).head->watched.revision, revision - 1);
   }
 }
 

@@ -12,6 +12,7 @@
 
 #include "base/status.h"
 #include "base/status_mark.h"
+#include "ledger/heads.h"
 #include "ledger/local_log.h"
 #include "ledger/log.h"
 #include "ledger/log_reader.h"
@@ -46,6 +47,7 @@ struct LogWriter::State {
     std::atomic<uint64_t> losses = 0;
     std::deque<SeqRange> newest;  // chunks that the next head names
     bool head_read = false;       // and what the one in the store named is among them
+    uint64_t head_number = 0;     // of the next one
   };
 
   State(base::Files& f, base::Clock& c, const std::string& dir, const Place& p,
@@ -97,13 +99,15 @@ struct LogWriter::State {
     return Diverged(range.last);
   }
 
-  absl::Status CheckHead(stores::Store& store, const stores::Deadline& deadline) {
-    const auto bytes = stores::GetBytes(store, HeadName(place), kHeadBytesMax, deadline);
+  absl::Status CheckHead(stores::Store& store, uint64_t generation,
+                         const stores::Deadline& deadline) {
+    const StoredHead stored = ReadHead(store, generation, deadline);
+    const absl::StatusOr<std::string>& bytes = stored.bytes;
     if (absl::IsNotFound(bytes.status()) || absl::IsResourceExhausted(bytes.status())) {
       return absl::OkStatus();
     }
     RETURN_IF_ERROR(bytes.status());
-    const absl::StatusOr<Head> head = DecodeHead(place, *bytes, {key.verifying_key()});
+    const absl::StatusOr<Head>& head = stored.head;
     if (!head.ok() || head->seq == 0) return absl::OkStatus();  // the chunks decide
 
     RETURN_IF_ERROR(local.CatchUp());
@@ -118,13 +122,15 @@ struct LogWriter::State {
   absl::StatusOr<std::optional<SeqRange>> FindTop(stores::Store& store,
                                                   const stores::Deadline& deadline) {
     std::vector<SeqRange> chunks;
-    RETURN_IF_ERROR(stores::ForEachObject(store, LogFolder(place), deadline,
-                                          [&](const stores::ObjectInfo& object) {
-                                            const auto range = ChunkRange(object.name);
-                                            if (range.has_value()) chunks.push_back(*range);
-                                            return absl::OkStatus();
-                                          }));
-    RETURN_IF_ERROR(CheckHead(store, deadline));
+    uint64_t generation = 0;
+    RETURN_IF_ERROR(stores::ForEachObject(
+        store, LogFolder(place), deadline, [&](const stores::ObjectInfo& object) {
+          const auto range = ChunkRange(object.name);
+          if (range.has_value()) chunks.push_back(*range);
+          generation = std::max(generation, HeadGeneration(object.name).value_or(0));
+          return absl::OkStatus();
+        }));
+    RETURN_IF_ERROR(CheckHead(store, generation, deadline));
     std::sort(chunks.begin(), chunks.end(),
               [](const SeqRange& a, const SeqRange& b) { return a.last > b.last; });
     for (const SeqRange& range : chunks) {
@@ -270,9 +276,9 @@ struct LogWriter::State {
   }
 
   // Whether a store has a chunk with a record that it does not list yet: then its head names it.
-  absl::Status CheckUnlisted(uint64_t seq, stores::Store& store,
+  absl::Status CheckUnlisted(uint64_t seq, uint64_t generation, stores::Store& store,
                              const stores::Deadline& deadline) const {
-    ASSIGN_OR_RETURN(const Head head, ReadHead(store, deadline));
+    ASSIGN_OR_RETURN(const Head head, ReadHead(store, generation, deadline).head);
     for (const SeqRange& chunk : head.chunks) {
       if (seq < chunk.first || chunk.last < seq) continue;
       absl::Status found = store.Stat(ChunkName(place, chunk), deadline).status();
@@ -282,29 +288,44 @@ struct LogWriter::State {
                             "{}: the store has no chunk with record {}", place.Folder(), seq);
   }
 
-  // The head that a store has.
-  absl::StatusOr<Head> ReadHead(stores::Store& store, const stores::Deadline& deadline) const {
-    ASSIGN_OR_RETURN(const std::string bytes,
-                     stores::GetBytes(store, HeadName(place), kHeadBytesMax, deadline));
-    return DecodeHead(place, bytes, {key.verifying_key()});
+  StoredHead ReadHead(stores::Store& store, uint64_t generation,
+                      const stores::Deadline& deadline) const {
+    return ReadNewestHead(store, place, generation, {key.verifying_key()},
+                          [&] { return deadline; });
+  }
+
+  absl::Status DeleteOldHeads(const std::vector<std::string>& names, stores::Store& store,
+                              stores::Store& pruning, const NextDeadline& deadline) const {
+    const evidence::LaterHead later{NewestHeadGeneration(names)};
+    std::vector<std::string> old = names;
+    std::erase_if(old, [&](const std::string& name) { return !later.Replaces(name); });
+    if (old.empty() || !ReadHead(store, later.read_back, deadline()).head.ok())
+      return absl::OkStatus();
+    for (const std::string& name : old) RETURN_IF_ERROR(Remove(pruning, name, later, deadline()));
+    return absl::OkStatus();
   }
 
   absl::Status MergeChunks(stores::Store& store, stores::Store& pruning,
                            const NextDeadline& deadline) {
     std::vector<StoredChunk> chunks;
+    std::vector<std::string> heads;
     RETURN_IF_ERROR(
         ListAll(store, LogFolder(place), deadline, [&](const stores::ObjectInfo& object) {
           const auto range = ChunkRange(object.name);
           if (range.has_value()) {
             chunks.push_back({*range, object.bytes});
+          } else if (HeadGeneration(object.name).has_value()) {
+            heads.push_back(object.name);
           }
           return absl::OkStatus();
         }));
+    RETURN_IF_ERROR(DeleteOldHeads(heads, store, pruning, deadline));
     RETURN_IF_ERROR(local.CatchUp());
     const uint64_t gone = local.trimmed_seq();
     // What is planned without a chunk that shows later would cut the log otherwise than with it.
     const std::optional<uint64_t> missing = FirstMissing(chunks, gone);
-    if (missing.has_value()) return CheckUnlisted(*missing, store, deadline());
+    if (missing.has_value())
+      return CheckUnlisted(*missing, NewestHeadGeneration(heads), store, deadline());
     std::erase_if(chunks, [&](const StoredChunk& chunk) { return chunk.range.first <= gone; });
     RETURN_IF_ERROR(DeleteCovered(chunks, store, pruning, deadline));
     // What is planned next takes what was made for what it holds.
@@ -410,7 +431,14 @@ absl::Status LogWriter::SignHead(const std::string& name, stores::Store& store,
                                  fmt::format("log to store {}", name)));
   Head head{.at = state_->clock.Wall(), .watched = watched};
   if (watched.revision == 0 || !to.head_read) {
-    const absl::StatusOr<Head> before = state_->ReadHead(store, deadline);
+    uint64_t generation = to.head_number / kHeadsOfName;
+    if (!to.head_read) {
+      ASSIGN_OR_RETURN(generation, ListHeadGeneration(store, state_->place, deadline));
+    }
+    const StoredHead stored = state_->ReadHead(store, generation, deadline);
+    const absl::StatusOr<Head>& before = stored.head;
+    to.head_number = std::max(
+        {to.head_number, stored.generation * kHeadsOfName, before.ok() ? before->number + 1 : 0});
     // Who does not watch leaves standing what another process of this writer has seen.
     if (before.ok() && watched.revision == 0) head.watched = before->watched;
     if (before.ok() && !to.head_read) {
@@ -423,10 +451,10 @@ absl::Status LogWriter::SignHead(const std::string& name, stores::Store& store,
   if (head.seq > *to.seq) RETURN_IF_ERROR(state_->ShipLocked(name, to, store, deadline));
   while (to.newest.size() > kHeadChunksMax) to.newest.pop_front();
   head.chunks.assign(to.newest.begin(), to.newest.end());
-  const absl::Status replaced = store.Replace(
-      HeadName(state_->place), EncodeHead(state_->place, head, state_->key), deadline);
-  // A write-once bucket keeps the first head. Readers accept records beyond it.
-  if (absl::IsAlreadyExists(replaced)) return absl::OkStatus();
+  head.number = to.head_number;
+  const absl::Status replaced = WriteHead(store, state_->place, head.number,
+                                          EncodeHead(state_->place, head, state_->key), deadline);
+  if (replaced.ok()) ++to.head_number;
   return base::Annotate(replaced, fmt::format("log to store {}", name));
 }
 

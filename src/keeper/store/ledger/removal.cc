@@ -5,6 +5,7 @@
 
 #include "base/status.h"
 #include "ledger/compact.h"
+#include "ledger/heads.h"
 #include "ledger/names.h"
 
 namespace ledger {
@@ -48,6 +49,7 @@ struct Covers {
   bool operator()(const evidence::NeverRecorded& e) const {
     return std::ranges::count(e.known.inventory.objects, DataName(), &catalog::Object::name) == 0;
   }
+  bool operator()(const evidence::LaterHead& e) const { return e.Replaces(name); }
   bool operator()(const evidence::DatedRecord& e) const {
     const auto is_in = [&](std::string_view folder) {
       return name.find(folder) != std::string::npos;
@@ -61,6 +63,11 @@ struct Covers {
 };
 
 }  // namespace
+
+bool evidence::LaterHead::Replaces(std::string_view name) const {
+  const uint64_t generation = HeadGeneration(name).value_or(0);
+  return generation > 0 && generation + 1 < read_back;
+}
 
 absl::Status Remove(stores::Store& store, const std::string& name, const Evidence& evidence,
                     const stores::Deadline& deadline) {

@@ -55,6 +55,12 @@ struct Rewritten {
 struct NeverRecorded {
   const Catalog& known;
 };
+// The head of this generation (heads.h) was read back from the same store. The one before it stays
+// for listings that lag, and `head.json` for good.
+struct LaterHead {
+  uint64_t read_back = 0;
+  bool Replaces(std::string_view name) const;
+};
 // A record in one of the three folders above, whose name begins with a time. A longer one of the
 // same writer was read back from the same store, or it has expired.
 struct DatedRecord {
@@ -66,7 +72,7 @@ struct DatedRecord {
 
 using Evidence = std::variant<evidence::Expired, evidence::Moved, evidence::InOtherChunks,
                               evidence::Checkpointed, evidence::Rewritten, evidence::NeverRecorded,
-                              evidence::DatedRecord>;
+                              evidence::LaterHead, evidence::DatedRecord>;
 
 // Internal, with nothing deleted, where the evidence does not cover the name.
 absl::Status Remove(stores::Store& store, const std::string& name, const Evidence& evidence,

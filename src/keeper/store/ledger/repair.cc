@@ -6,6 +6,7 @@
 #include "base/sha256.h"
 #include "base/status.h"
 #include "ledger/checkpoint.h"
+#include "ledger/heads.h"
 #include "ledger/names.h"
 #include "ledger/removal.h"
 #include "ledger/sidecars.h"
@@ -127,9 +128,16 @@ class CopyRepair {
     const LogCopy* const from = CopyIn(source);
     if (from == nullptr || !from->head.has_value()) return absl::OkStatus();
     if (copy_.head.has_value() && copy_.head->seq >= from->head->seq) return absl::OkStatus();
-    const std::string name = HeadName(log_.place);
-    ASSIGN_OR_RETURN(const std::string bytes,
-                     stores::GetBytes(*source.store, name, kHeadBytesMax, Soon()));
+    // Under the name that this store's readers look at last.
+    const std::string name =
+        HeadName(log_.place, std::max(copy_.head_generation, from->head_generation));
+    const auto get = [&](uint64_t generation) {
+      return stores::GetBytes(*source.store, HeadName(log_.place, generation), kHeadBytesMax,
+                              Soon());
+    };
+    ASSIGN_OR_RETURN(std::string bytes, get(from->head_generation));
+    if (from->head_generation > 0 && bytes.find(from->head->sha256) == std::string::npos)
+      bytes = get(0).value_or("");  // see WriteHead
     // A keeper that runs may have signed a later one since, of records that were not copied.
     if (bytes.find(from->head->sha256) == std::string::npos) {
       if (copy_.head.has_value()) return absl::OkStatus();
@@ -137,6 +145,7 @@ class CopyRepair {
     }
     RETURN_IF_ERROR(target_.store->Replace(name, bytes, Soon()));
     copy_.head = from->head;
+    copy_.head_generation = std::max(copy_.head_generation, from->head_generation);
     ++written_;
     return absl::OkStatus();
   }

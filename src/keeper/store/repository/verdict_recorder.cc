@@ -194,7 +194,8 @@ absl::Status VerdictRecorder::Write(const std::string& name, stores::Store& stor
     bytes = ledger::SignJson(kVerdictsKind, copies->names.back(), line, keys_.signing);
     return store.Replace(copies->names.back(), bytes, deadline());
   };
-  if (copies->names.empty() || copies->writes >= kWritesOfCopyMax ||
+  // The last copy has a new name, so that `copy` brings it to a store that has an earlier one.
+  if (ended || copies->names.empty() || copies->writes >= kWritesOfCopyMax ||
       diary.to() - copies->began >= kDiaryCopyLastsMax) {
     begin_copy();
   }
@@ -207,7 +208,8 @@ absl::Status VerdictRecorder::Write(const std::string& name, stores::Store& stor
 
   // While the diary goes on, the copy before stays too: a listing may not show the newest yet.
   const size_t kept = ended ? 1 : 2;
-  if (!replaced.ok() || copies->names.size() <= kept) return absl::OkStatus();
+  // A daemon that stops has no time for this.
+  if (!replaced.ok() || diary.stopped || copies->names.size() <= kept) return absl::OkStatus();
   const std::string newest = copies->names.back();
   RETURN_IF_ERROR(
       stores::VerifyObject(store, newest, bytes.size(), base::Sha256(bytes), deadline()));

@@ -9,6 +9,7 @@
 #include "base/log.h"
 #include "base/status.h"
 #include "ledger/findings.h"
+#include "ledger/heads.h"
 #include "ledger/log_reader.h"
 #include "ledger/names.h"
 #include "repository/guard_names.h"
@@ -82,11 +83,12 @@ absl::StatusOr<LogBreak> BreakInLogs(Environment env, const config::Config& conf
 std::string LastHeadText(Environment env, const vault::SigningKey& key, const LogBreak& broken) {
   ledger::Head newest;
   for (const ledger::ReadableStore* store : broken.stores) {
-    const auto bytes =
-        stores::GetBytes(*store->store, ledger::HeadName(broken.place), ledger::kHeadBytesMax,
-                         stores::Deadline::In(env.clock, kWriterCheckTimeout));
-    if (!bytes.ok()) continue;
-    const auto head = ledger::DecodeHead(broken.place, *bytes, {key.verifying_key()});
+    const auto soon = [&] { return stores::Deadline::In(env.clock, kWriterCheckTimeout); };
+    const uint64_t generation =
+        ledger::ListHeadGeneration(*store->store, broken.place, soon()).value_or(0);
+    const auto head =
+        ledger::ReadNewestHead(*store->store, broken.place, generation, {key.verifying_key()}, soon)
+            .head;
     if (head.ok() && head->seq > newest.seq) newest = *head;
   }
   return newest.seq == 0
