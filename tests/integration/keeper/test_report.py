@@ -224,6 +224,11 @@ def test_a_daemon_and_real_commands_leave_the_records(member, new_keeper, tmp_pa
         keeper.ok("copy", "--check")
     keeper.ok("verify", "--all")
 
+    # One store is enough.
+    keeper.store(0).rename(tmp_path / "away")
+    run = keeper.ok("report", "--since=1h")
+    assert "warning: store store0" in run.err and "1 of 1 passed  1 (incomplete)" in run.out
+
     # Without an identity the audit log cannot be read, and the report says so.
     keeper.env = {**os.environ, "TMPDIR": str(tmp_path)}
     run = keeper.plain("report", "--since=1h", f"--store={keeper.store(1)}", f"--trusted-signer={keeper.signer}")

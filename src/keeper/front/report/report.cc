@@ -152,6 +152,7 @@ ClusterReport ReportOf(const ops::Context& context, const Period& period) {
       context.trust_any_signer);
   if (!source.ok()) {
     out.problems.push_back(ops::WithExit(ops::kKey, source.status()));
+    out.outcome = out.problems.front();
     out.protection = ProtectionIn(period, {});
     return out;
   }
@@ -160,7 +161,8 @@ ClusterReport ReportOf(const ops::Context& context, const Period& period) {
   out.protection = ProtectionIn(period, verdicts.keepers);
   out.problems = verdicts.unlisted;
   out.problems.insert(out.problems.end(), verdicts.failures.begin(), verdicts.failures.end());
-  if (verdicts.unlisted.size() < source->stores.size()) {
+  const bool any_listed = verdicts.unlisted.size() < source->stores.size();
+  if (any_listed) {
     out.drills = DrillsIn(*source, period, verdicts, &out.problems);
     out.restorations = RestorationsIn(*source, period, &out.problems);
   }
@@ -169,6 +171,14 @@ ClusterReport ReportOf(const ops::Context& context, const Period& period) {
   std::erase_if(out.problems, [&](const absl::Status& problem) {
     return !said.emplace(base::Message(problem)).second;
   });
+  // A kit may name the nodes' own disks, which no other machine reads.
+  for (const absl::Status& problem : out.problems) {
+    if (any_listed && std::ranges::count(verdicts.unlisted, problem) > 0) {
+      context.messages.Warn(std::string(base::Message(problem)));
+    } else {
+      out.outcome.Update(problem);
+    }
+  }
   return out;
 }
 
@@ -196,9 +206,8 @@ Report MakeReport(const std::vector<ops::Context>& clusters, const Period& perio
   ops::ForEachCluster(clusters.size(),
                       [&](size_t i) { report.clusters[i] = ReportOf(clusters[i], period); });
   for (const ClusterReport& cluster : report.clusters) {
-    if (cluster.problems.empty()) continue;
     report.outcome.Update(base::Annotate(
-        cluster.problems.front(), fmt::format("the report of {} is incomplete", cluster.cluster)));
+        cluster.outcome, fmt::format("the report of {} is incomplete", cluster.cluster)));
   }
   return report;
 }

@@ -36,13 +36,14 @@ struct ClusterReport {
   std::vector<Restoration> restorations;          // the same
   // What could not be read, and so may be missing above.
   std::vector<absl::Status> problems;
+  absl::Status outcome;  // the first of them, unless that is one of several stores being down
 };
 
 struct Report {
   Period period;
   catalog::Time made{0};
   std::vector<ClusterReport> clusters;
-  absl::Status outcome;  // of the first problem
+  absl::Status outcome;  // the first of the clusters'
 };
 
 // Each is a time, or how long ago. An empty or later `until` is now.
