@@ -1,5 +1,8 @@
 """Stores on bind mounts, btrfs and shares. Each test mounts in a namespace of its own, as root."""
+import json
 import os
+import re
+import shutil
 import subprocess
 
 import pytest
@@ -39,14 +42,61 @@ def test_a_bind_mount_is_a_mount_point_but_not_one_onto_itself(shell):
     assert 'mount_point: "/mounted"' in output and output.count("nothing is mounted at /mounted") == 2
 
 
-def test_a_btrfs_subvolume_is_no_mount_point(shell):
+def needs_btrfs():
     rig.tool("mkfs.btrfs")
     with open("/proc/filesystems") as known:
         if "btrfs" not in known.read():
             pytest.skip("the kernel has no btrfs")
+
+
+def test_a_btrfs_subvolume_is_no_mount_point(shell):
+    needs_btrfs()
     output = shell("""truncate -s 256M image; mkfs.btrfs -q image; mount -o loop image mounted; btrfs subvolume create mounted/etcd
                       init --store $PWD/mounted/etcd; keeper backup; cat etc/engram-keeper/keeper.yaml""")
     assert 'mount_point: "/mounted"' in output
+
+
+def test_another_subvolume_of_the_members_btrfs_is_no_protection(shell):
+    needs_btrfs()
+    pod = json.dumps({"kind": "Pod", "spec": {"containers": [{"command": ["etcd", "--data-dir=/mounted/member"]}]}})
+    output = shell(f"""for disk in mounted real; do truncate -s 256M $disk.image; mkfs.btrfs -q $disk.image; mount -o loop $disk.image $disk; done
+                       btrfs subvolume create mounted/member; btrfs subvolume create mounted/etcd
+                       echo '{pod}' > etc/kubernetes/manifests/etcd.yaml
+                       init --store $PWD/mounted/etcd; keeper backup; echo SAME; keeper status
+                       sed -i 's,/mounted/member,/real,' etc/kubernetes/manifests/etcd.yaml; echo OTHER; keeper status""")
+    assert ["on the member's disk" in part for part in re.split("SAME|OTHER", output)[1:]] == [True, False]
+
+
+@pytest.mark.parametrize(("certificates", "data"), [("rancher/k3s/server/tls/etcd", "rancher/k3s/server/db/etcd"), ("etc/ssl/etcd/ssl", "var/lib/etcd")])
+def test_a_store_on_the_members_disk_of_a_distribution_is_no_protection(new_rig, certificates, data):
+    r = new_rig("engram", segment=0, tls=True)
+    shutil.copytree(r.tls.folder, r.folder / certificates)
+    r.keeper.config.write_text(r.keeper.config.read_text().replace(str(r.tls.folder), str(r.folder / certificates)))
+    r.keeper.ok("backup")
+    r.keeper.ok("status", "--check")  # another host, with copies of the certificates
+    (r.folder / data).mkdir(parents=True)
+    assert "on the member's disk" in r.keeper.fails(rig.UNPROVEN, "status", "--check").out
+
+
+def test_a_disk_of_fstab_that_was_never_mounted_takes_no_backups(shell):
+    output = shell("""mkdir mounted/etcd; init --store $PWD/mounted/etcd; rm -rf mounted/etcd/{*,.incoming}
+                      echo "LABEL=backups $PWD/mounted/ ext4 nofail 0 2" > fstab; mount --bind fstab /etc/fstab
+                      keeper backup --timeout 2s && exit 1; rmdir mounted/etcd
+                      mount -t tmpfs none mounted; mkdir mounted/etcd; keeper backup""")
+    assert "mount /mounted, or take it out of /etc/fstab" in output
+
+
+def test_a_keeper_that_writes_to_a_mount_that_the_host_has_dropped_says_so(shell):
+    output = shell(f"""mount --bind . $PWD; mount --make-shared $PWD; cd $PWD; mount -t tmpfs none mounted
+                      init --store $PWD/mounted/etcd --listen 127.0.0.1:{rig.free_port()}
+                      export -f keeper
+                      # As a unit with ReadWritePaths, or a pod, has it.
+                      unshare --mount --propagation slave bash -c 'mount --bind mounted/etcd mounted/etcd; keeper run' &
+                      for i in $(seq 600); do keeper status -o json | grep -q '"state"' && break; sleep 0.2; done
+                      echo BEFORE; keeper status
+                      umount mounted; mount -t tmpfs none mounted; mkdir mounted/etcd; echo AFTER
+                      for i in $(seq 600); do keeper status 2>&1 | grep 'old mount' && break; sleep 0.2; done""")
+    assert ["the host has unmounted store" in part for part in re.split("BEFORE|AFTER", output)[1:]] == [False, True]
 
 
 def test_on_a_share_the_unit_runs_as_the_user_that_made_the_folders(shell):

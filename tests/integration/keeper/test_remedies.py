@@ -237,6 +237,16 @@ def test_bundle_lacks_the_key(r):
            lambda: r.keeper.configure(cluster_more=f"bundle: {{paths: [{r.keeper.config}, {r.folder}/keys.json]}}"))
 
 
+def test_a_new_key_is_noticed_before_the_next_snapshot(r):
+    r.keeper.configure(segment=0.2)
+    r.keeper.start()
+    wait_for("protection", lambda: r.keeper.metric("protected") == 1)
+    for name in "abc":
+        r.client.put(f"/registry/secrets/default/{name}", "k8s:enc:aescbc:v1:new:" + "y" * 48)
+    wait_for("the risk", lambda: r.keeper.metric("protected") == 0)
+    assert printed(r.keeper.ok("status").out, "no bundle has the key") and len(r.keeper.objects(kind="fulls")) == 2
+
+
 @raises("kStoreUnreadable")
 def test_store_away(r):
     away = r.keeper.store(1).rename(r.folder / "away")

@@ -7,6 +7,7 @@
 
 #include "agent/bundle_job.h"
 #include "agent/heartbeat_job.h"
+#include "agent/new_keys.h"
 #include "agent/retention_job.h"
 #include "agent/rollup_job.h"
 #include "agent/snapshot_job.h"
@@ -34,7 +35,12 @@ class ClusterAgent::Impl {
         snapshots(context, tracker, writers, sharing,
                   [this] { return bundles.kubernetes_version(); }),
         bundles(context, tracker, writers, [this] { return snapshots.encryptions(); }),
-        archive(context, tracker, snapshots, sharing, std::move(options.on_revision)),
+        archive(context, tracker, snapshots, sharing,
+                [this, observer = std::move(options.on_revision)](
+                    const catalog::Timeline& timeline, const capture::WholeRevision& revision) {
+                  new_keys_.OnRevision(revision.view, *tracker.current());
+                  if (observer) observer(timeline, revision);
+                }),
         monitor(context, tracker, sharing, [this] { return State(); }),
         clock_watch_(env.clock, cluster.name, maintenance::ConfirmedAfter(cluster.retention)),
         heartbeat_(context, tracker, clock_watch_),
@@ -156,6 +162,7 @@ class ClusterAgent::Impl {
     if (const auto timeline = tracker.current(); timeline != nullptr) timeline->Report(&state);
     archive.Report(&state);
     snapshots.Report(&state);
+    state.encryptions = snapshots.encryptions();
     bundles.Report(&state);
     retention_.Report(&state);
     state.clock = clock_watch_.state();
@@ -163,6 +170,7 @@ class ClusterAgent::Impl {
     return state;
   }
 
+  NewKeys new_keys_;
   maintenance::ClockWatch clock_watch_;
   HeartbeatJob heartbeat_;
   RetentionJob retention_;

@@ -12,6 +12,7 @@
 #include <vector>
 
 #include "agent/daemon_files.h"
+#include "agent/mounts.h"
 #include "base/log.h"
 #include "bundle/needs.h"
 #include "repository/repository.h"
@@ -33,6 +34,19 @@ void AddDisksBelow(const std::filesystem::path& device, std::set<std::string>* d
   }
 }
 
+// A btrfs subvolume and a ZFS dataset each have a device number of their own, and no block device.
+void AddDisksOfPool(const std::string& path, std::set<std::string>* disks) {
+  std::error_code error;
+  const auto mount = MountHolding(MountTable(), std::filesystem::canonical(path, error));
+  if (error || !mount.has_value()) return;
+  if (mount->type == "zfs")
+    disks->insert("ZFS pool " + mount->source.substr(0, mount->source.find('/')));
+  if (mount->type != "btrfs") return;
+  disks->insert("btrfs " + mount->device);
+  const std::filesystem::path device = std::filesystem::weakly_canonical(mount->source, error);
+  if (!error) AddDisksBelow("/sys/class/block" / device.filename(), disks);
+}
+
 // The file system of `path`, and the block devices below it. Empty if it cannot be seen.
 std::set<std::string> DisksOf(base::Files& files, const std::string& path) {
   const auto info = files.Stat(path);
@@ -40,7 +54,23 @@ std::set<std::string> DisksOf(base::Files& files, const std::string& path) {
   const std::string number = fmt::format("{}:{}", major(info->device), minor(info->device));
   std::set<std::string> disks = {number};
   AddDisksBelow("/sys/dev/block/" + number, &disks);
+  if (major(info->device) == 0) AddDisksOfPool(path, &disks);
   return disks;
+}
+
+// Empty if it is not known.
+std::string DataDirOfMember(const config::Cluster& cluster) {
+  if (std::string dir = bundle::MemberDataDir(cluster.bundle.paths); !dir.empty()) return dir;
+  const std::string certificates = base::DirName(cluster.tls.ca_file);
+  const auto above = [&](std::string_view folder) -> std::optional<std::string> {
+    if (!certificates.ends_with(folder)) return std::nullopt;
+    return certificates.substr(0, certificates.size() - folder.size());
+  };
+  if (const auto k3s = above("/server/tls/etcd")) return *k3s + "/server/db/etcd";  // and RKE2
+  if (const auto kubespray = above("/etc/ssl/etcd/ssl")) return *kubespray + "/var/lib/etcd";
+  if (const auto kubeadm = above("/etc/kubernetes/pki/etcd"))
+    return bundle::MemberDataDir({*kubeadm + "/etc/kubernetes"});
+  return "";
 }
 
 }  // namespace
@@ -53,7 +83,7 @@ bool StoresAreOnMemberDisk(repository::Environment env, const config::Config& co
     if (store.type != config::Store::Type::kFile) return false;
     folders.insert(store.path);
   }
-  const std::string data_dir = bundle::MemberDataDir(cluster.bundle.paths);
+  const std::string data_dir = DataDirOfMember(cluster);
   if (data_dir.empty()) return false;
 
   const std::set<std::string> saved = LoadOnMemberDisk(env, config.state_dir, cluster.name);

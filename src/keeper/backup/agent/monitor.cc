@@ -3,6 +3,7 @@
 #include <fmt/format.h>
 
 #include <algorithm>
+#include <iterator>
 #include <utility>
 
 #include "agent/daemon_files.h"
@@ -119,6 +120,7 @@ base::Duration Monitor::Step() {
   for (const catalog::Risk& risk : before.verdict.risks) {
     if (risk.kind == catalog::RiskKind::kHeartbeatFails) problems.push_back(risk.what);
   }
+  problems.insert(problems.end(), stale_stores_.begin(), stale_stores_.end());
   PublishProblems(problems);
   NoteDelivered(before.state);
   NoteEvent(before);
@@ -147,6 +149,10 @@ base::Duration Monitor::Step() {
   Evidence evidence =
       GatherEvidence(context_.backups, std::move(summary), tracker_.expected(), &opened_);
   call_at_ = clock.Monotonic() + kAskClusterEvery;
+  if (context_.env.backends == nullptr)
+    stale_stores_ = stale_mounts_.Look(context_.config, context_.cluster, MountTable());
+  // The others that it found in the state directory are this daemon's own, of a moment ago.
+  evidence.daemon_problems = stale_stores_;
 
   const base::MutexLock lock(mutex_);
   evidence_ = std::move(evidence);
@@ -191,12 +197,14 @@ void Monitor::RequestSufficientSnapshot(const StoreSummary& summary, ActiveTimel
   timeline.RequestSnapshot("one store and one identity are not enough for a restore");
 }
 
-// A snapshot that is not suspect changes no verdict that says protected.
+// A snapshot that is not suspect, and needs no new key, changes no verdict that says protected.
 void Monitor::NoteEvent(const AgentReport& now) {
   const AgentReport last = std::exchange(last_report_, now);
   const bool news_of_risk =
       last.verdict.Protected() || last.state.last_full_name != now.state.last_full_name;
-  if (last.state.timeline != now.state.timeline || (!now.verdict.Protected() && news_of_risk)) {
+  if (last.state.timeline != now.state.timeline ||
+      last.state.encryptions != now.state.encryptions ||
+      (!now.verdict.Protected() && news_of_risk)) {
     event_at_ = context_.env.clock.Monotonic();
   }
 }
@@ -264,7 +272,8 @@ AgentReport Monitor::report() {
     out.state.newest_proven_at = evidence.stores->newest_proven->last_seen.to;
     out.state.newest_proven_revision = evidence.stores->newest_proven->last_revision;
   }
-  evidence.daemon_problems = ProblemsOf(context_.cluster.policy, state);
+  std::ranges::move(ProblemsOf(context_.cluster.policy, state),
+                    std::back_inserter(evidence.daemon_problems));
   if (reading_overdue) {
     evidence.daemon_problems.emplace_back(
         "a store does not respond: check the stores' mounts and servers");

@@ -9,6 +9,7 @@
 #include <vector>
 
 #include "agent/context.h"
+#include "agent/mounts.h"
 #include "agent/results.h"
 #include "agent/timeline_tracker.h"
 #include "agent/verdict.h"
@@ -90,6 +91,8 @@ class Monitor {
     base::Duration at{0};
   };
   std::optional<Delivered> delivered_;
+  StaleMounts stale_mounts_;
+  std::vector<std::string> stale_stores_;  // what it found last
 
   base::Mutex mutex_;
   Evidence evidence_ ABSL_GUARDED_BY(mutex_);

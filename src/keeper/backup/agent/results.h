@@ -4,6 +4,7 @@
 #include <cstdint>
 #include <functional>
 #include <optional>
+#include <set>
 #include <string>
 #include <vector>
 
@@ -48,7 +49,8 @@ struct AgentState {
   std::string last_full_name;
   catalog::Time last_full_at{0};
   int64_t last_full_revision = 0;
-  std::string suspect;  // of the last snapshot
+  std::string suspect;                // of the last snapshot
+  std::set<std::string> encryptions;  // the same, if this process took it
   int64_t newest_proven_revision = 0;
   catalog::Time newest_proven_at{0};
   std::vector<depot::StoreState> stores;

@@ -77,6 +77,33 @@ std::string MountNotePath(const std::string& path, const std::string& state_dir)
                         "mounted-" + base::DigestToHex(base::Sha256(path)).substr(0, 16));
 }
 
+// The deepest mount point that /etc/fstab has at or above `path`, and mounts by itself; or empty.
+std::string MountPointInFstab(base::Files& files, const std::string& path) {
+  std::string deepest;
+  std::istringstream lines(base::ReadFile(files, "/etc/fstab").value_or(""));
+  for (std::string line; std::getline(lines, line);) {
+    std::string source, point, type, options;
+    std::istringstream(line) >> source >> point >> type >> options;
+    for (size_t at = 0; (at = point.find("\\040", at)) != std::string::npos;)
+      point.replace(at, 4, " ");
+    while (point.ends_with('/')) point.pop_back();
+    const bool by_hand = ("," + options + ",").find(",noauto,") != std::string::npos &&
+                         options.find("x-systemd.automount") == std::string::npos;
+    if (!source.starts_with('#') && !by_hand && point.size() > deepest.size() &&
+        (path + "/").starts_with(point + "/")) {
+      deepest = point;
+    }
+  }
+  return (std::string(kConfigFolder) + "/").starts_with(deepest + "/") ? "" : deepest;
+}
+
+bool HoldsAStore(base::Files& files, const std::string& path) {
+  return std::ranges::any_of(
+      files.List(path).value_or(std::vector<std::string>()), [&](const std::string& cluster) {
+        return base::Exists(files, base::JoinPath(path, cluster + "/store.json"));
+      });
+}
+
 }  // namespace
 
 absl::StatusOr<std::string> MountPointOf(base::Files& files, const std::string& path,
@@ -119,12 +146,16 @@ absl::Status CheckStillMounted(base::Files& files, const std::string& path,
                                const std::string& state_dir) {
   if (state_dir.empty()) return absl::OkStatus();
   const std::string note = MountNotePath(path, state_dir);
-  if (!base::Exists(files, note)) return absl::OkStatus();
-  ASSIGN_OR_RETURN(const std::string point, MountPointOf(files, path, state_dir));
-  if (!point.empty()) return absl::OkStatus();
-  for (const std::string& cluster : files.List(path).value_or(std::vector<std::string>())) {
-    if (base::Exists(files, base::JoinPath(path, cluster + "/store.json"))) return absl::OkStatus();
+  if (!base::Exists(files, note)) {
+    const std::string expected = MountPointInFstab(files, path);
+    const absl::Status mounted = CheckMounted(files, path, expected, {});
+    if (!absl::IsFailedPrecondition(mounted) || HoldsAStore(files, path)) return absl::OkStatus();
+    return base::MakeStatus(absl::StatusCode::kFailedPrecondition,
+                            "the disk of {} is not mounted: mount {}, or take it out of /etc/fstab",
+                            path, expected);
   }
+  ASSIGN_OR_RETURN(const std::string point, MountPointOf(files, path, state_dir));
+  if (!point.empty() || HoldsAStore(files, path)) return absl::OkStatus();
   return base::MakeStatus(absl::StatusCode::kFailedPrecondition,
                           "the disk of {} is not mounted: mount it, or remove {} to begin anew on "
                           "this host's own disk",

@@ -24,7 +24,8 @@ absl::Status CheckMounted(base::Files& files, const std::string& path,
 // Notes there that `path` is on a file system of its own, if it is.
 absl::Status NoteIfMounted(base::Files& files, const std::string& path,
                            const std::string& state_dir);
-// FailedPrecondition if that was noted and has ended, unless the store has moved with its id.
+// FailedPrecondition if that was noted and has ended, or /etc/fstab has a disk for it that is not
+// mounted; unless the store has moved with its id.
 absl::Status CheckStillMounted(base::Files& files, const std::string& path,
                                const std::string& state_dir);
 

@@ -1,0 +1,61 @@
+#include "agent/mounts.h"
+
+#include <fmt/format.h>
+
+#include <fstream>
+#include <sstream>
+
+#include "absl/strings/str_replace.h"
+
+namespace agent {
+
+std::optional<MountEntry> MountHolding(std::string_view table, const std::string& path) {
+  std::optional<MountEntry> holding;
+  std::istringstream lines{std::string(table)};
+  for (std::string line; std::getline(lines, line);) {
+    MountEntry mount;
+    std::string parent, root;
+    std::istringstream fields(line);
+    fields >> mount.id >> parent >> mount.device >> root >> mount.point;
+    for (std::string field; fields >> field && field != "-";)
+      mount.follows_host = mount.follows_host || field.starts_with("master:");
+    if (!(fields >> mount.type >> mount.source)) continue;
+    mount.point = absl::StrReplaceAll(
+        mount.point, {{"\\040", " "}, {"\\011", "\t"}, {"\\012", "\n"}, {"\\134", "\\"}});
+    // Of two on one point, the later one covers the other.
+    if ((mount.point == "/" || (path + "/").starts_with(mount.point + "/")) &&
+        (!holding.has_value() || holding->point.size() <= mount.point.size())) {
+      holding = mount;
+    }
+  }
+  return holding;
+}
+
+std::string MountTable() {
+  std::ostringstream table;
+  table << std::ifstream("/proc/self/mountinfo").rdbuf();
+  return table.str();
+}
+
+std::vector<std::string> StaleMounts::Look(const config::Config& config,
+                                           const config::Cluster& cluster, std::string_view table) {
+  std::vector<std::string> stale;
+  for (const std::string& name : cluster.stores) {
+    const config::Store& store = *config.FindStore(name);
+    if (store.type != config::Store::Type::kFile) continue;
+    const std::optional<MountEntry> mount = MountHolding(table, store.path);
+    if (!mount.has_value()) continue;
+    const auto followed = followed_.find(name);
+    if (mount->follows_host) {
+      followed_[name] = mount->id;
+    } else if (followed != followed_.end() && followed->second == mount->id) {
+      stale.push_back(fmt::format(
+          "the host has unmounted store {}, and the keeper still writes to the old mount: mount it "
+          "again, and restart the keeper",
+          name));
+    }
+  }
+  return stale;
+}
+
+}  // namespace agent
