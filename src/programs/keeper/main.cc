@@ -79,8 +79,8 @@ Command RootCommand() {
       {StatusCommand(), ReportCommand(), ChangesCommand(), BackupCommand(), UiCommand()});
   add("Get something back:",
       {UndeleteCommand(), RecoverCommand(), RestoreCommand(), WindowsCommand()});
-  add("Set up:", {InitCommand(), RunCommand(), CheckCommand(), ImportCommand(), KeysCommand(),
-                  StoreCommand()});
+  add("Set up:", {InitCommand(), SwitchCommand(), RunCommand(), CheckCommand(), ImportCommand(),
+                  KeysCommand(), StoreCommand()});
   add("Read the past:",
       {HistoryCommand(), GetCommand(), DiffCommand(), ExportCommand(), SandboxCommand()});
   add("Test and repair backups:",

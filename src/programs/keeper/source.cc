@@ -46,8 +46,8 @@ constexpr std::string_view kReadingCommands[] = {
     "diff",     "export",   "sandbox", "drill run", "drill history", "bundle extract",
     "undelete", "changes",  "audit",   "report",    "retire"};
 // These read backups, too, and look at the live cluster.
-constexpr std::string_view kComparingCommands[] = {"status", "restore", "recover",
-                                                   "plan",   "apply",   "ui"};
+constexpr std::string_view kComparingCommands[] = {"status", "restore", "recover", "plan",
+                                                   "apply",  "ui",      "switch"};
 constexpr std::string_view kCommandsOfTheKit[] = {"keys rotate", "keys upgrade", "store move"};
 
 void AddFlagsBelow(Command* command, const std::string& path) {

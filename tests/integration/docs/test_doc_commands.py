@@ -117,7 +117,7 @@ def help_scenario(resolver):
     """`recover`, `apply` and a static pod need nodes: test_recover.py, test_runbook.py and test_nodes.py have those."""
     with manual_host(resolver) as host:
         for command in sorted(help_examples(), key=lambda example: " init " in example):
-            if not re.search(r" (recover|apply|--static-pod)( |$)", command):
+            if not re.search(r" (recover|switch|apply|--static-pod)( |$)", command):
                 with host.ready_for(command) as (filled_in, cwd):
                     run(filled_in, cwd, host.env, 120)
 

@@ -72,7 +72,7 @@ def known_flags():
 KEEPER_COMMANDS = [[], ["init"], ["run"], ["backup"], ["list"], ["describe"], ["windows"], ["status"], ["verify"], ["check"], ["restore"], ["plan"], ["apply"],
                    ["recover"], ["drill", "run"], ["drill", "history"], ["bundle", "take"], ["bundle", "check"], ["bundle", "extract"], ["history"], ["get"], ["diff"],
                    ["export"], ["changes"], ["ui"], ["sandbox"], ["keep"], ["annotate"], ["prune"], ["copy"], ["keys", "generate"], ["keys", "list"],
-                   ["undelete"], ["repair"], ["audit"], ["options"]]
+                   ["switch"], ["undelete"], ["repair"], ["audit"], ["options"]]
 
 
 def keeper_flags():
