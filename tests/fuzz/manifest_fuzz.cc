@@ -26,7 +26,7 @@ constexpr size_t kLineBytesMax = 4096;
 
 void FuzzManifest(std::string_view line, const vault::SigningKey& key) {
   const std::string statement =
-      "engram-keeper manifest 2\n" + std::string(kRollUp) + "\n" + std::string(line) + "\n";
+      "engram-keeper manifest 3\n" + std::string(kRollUp) + "\n" + std::string(line) + "\n";
   const std::string bytes = std::string(line) + "\n" + ledger::SignatureLine(key, statement);
   const auto manifest = ledger::DecodeManifest(kRollUp, bytes, {key.verifying_key()});
   if (!manifest.ok()) return;

@@ -71,6 +71,35 @@ def test_daemons_of_both_releases_share_a_store_until_both_are_new(upgrade):
 
 
 @pytest.mark.parametrize("checkpoints", [0, 3])
+def test_the_old_release_deletes_nothing_of_the_new_one_after_its_findings_are_acknowledged(upgrade, checkpoints):
+    old, new = upgrade.hosts
+    upgrade.change()
+    with upgrade.release("old"):
+        old.ok("backup")
+    theirs = set(new.objects())
+    revisions = []
+    for _ in range(3):
+        revisions.append(upgrade.change())
+        new.ok("backup")
+    new.start().archived(upgrade.change())
+    new.stop()
+    for _ in range(checkpoints):
+        new.ok("repair")
+    before = {path: path.read_bytes() for path in set(new.objects()) - theirs if "checkpoints" not in path.parts}
+
+    old.configure(cluster_more=ONE_SNAPSHOT)
+    with upgrade.release("old"):
+        for _ in range(2):
+            upgrade.change()
+            old.run("backup")
+            for command in (["verify", "--acknowledge"], ["prune", "--yes"], ["repair"], ["repair"]):
+                print(old.run(*command))
+    assert not [path for path, content in before.items() if not path.exists() or path.read_bytes() != content]
+    for revision in revisions:
+        assert new.restore(revision, f"at-{revision}")[1]["proven"]
+
+
+@pytest.mark.parametrize("checkpoints", [0, 3])
 def test_the_old_release_deletes_nothing_beside_the_new_one_which_keeps_its_pin(upgrade, checkpoints):
     old, new = upgrade.hosts
     pinned = upgrade.change()

@@ -24,8 +24,17 @@ constexpr int kPackedLevel = 3;
 constexpr size_t kUnpackPieceBytes = size_t{64} << 10;
 constexpr uint64_t kUnpackedBytesMax = uint64_t{16} << 30;
 
-std::string StatementOf(std::string_view kind, std::string_view name, std::string_view line) {
-  return fmt::format("engram-keeper {} 2\n{}\n{}\n", kind, name, line);
+constexpr int kFirstStatement = 2;
+
+// A keeper of format 2 ignores the `format` of a manifest, and would prune its object without
+// knowing its pins or its history. It leaves alone what it cannot verify.
+int StatementVersionOf(std::string_view kind) {
+  return kind == "manifest" || kind == "index" ? 3 : kFirstStatement;
+}
+
+std::string StatementOf(std::string_view kind, int version, std::string_view name,
+                        std::string_view line) {
+  return fmt::format("engram-keeper {} {}\n{}\n{}\n", kind, version, name, line);
 }
 
 absl::StatusOr<ClaimedSignature> ParseSignatureLine(std::string_view line) {
@@ -102,7 +111,7 @@ std::string SignJson(std::string_view kind, std::string_view name, json value,
   value["format"] = kFormat;
   value["public_key"] = key.verifying_key().ToString();
   const std::string line = JsonLine(value);
-  return line + "\n" + SignatureLine(key, StatementOf(kind, name, line));
+  return line + "\n" + SignatureLine(key, StatementOf(kind, StatementVersionOf(kind), name, line));
 }
 
 absl::StatusOr<std::string_view> SignedLine(std::string_view kind, std::string_view name,
@@ -112,7 +121,12 @@ absl::StatusOr<std::string_view> SignedLine(std::string_view kind, std::string_v
   if (!line.has_value() || !signature.has_value() || !bytes.empty()) {
     return absl::DataLossError("it is malformed or cut off");
   }
-  RETURN_IF_ERROR(CheckSignature(*signature, StatementOf(kind, name, *line), trusted));
+  absl::Status checked = absl::DataLossError("");
+  for (int version = StatementVersionOf(kind);
+       version >= kFirstStatement && absl::IsDataLoss(checked); --version) {
+    checked = CheckSignature(*signature, StatementOf(kind, version, name, *line), trusted);
+  }
+  RETURN_IF_ERROR(checked);
   return *line;
 }
 
