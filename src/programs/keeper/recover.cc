@@ -2,6 +2,9 @@
 #include "ops/recover.h"
 
 #include <fmt/format.h>
+#include <unistd.h>
+
+#include <iostream>
 
 #include "base/status.h"
 #include "base/time_text.h"
@@ -105,6 +108,16 @@ std::string NewKitText(const std::string& path) {
       text::Escape(path));
 }
 
+// Empty where nobody can be asked.
+ops::AskUnproven QuestionAboutUnproven(const Session& session) {
+  if (session.flags().Bool(kJobYesFlag.name) || ::isatty(STDIN_FILENO) != 1) return {};
+  return [](const std::string& both_points) {
+    std::cerr << both_points << "Restore the unproven revisions too? Type yes, or Enter for no: ";
+    std::string answer;
+    return std::getline(std::cin, answer) && answer == "yes";
+  };
+}
+
 int RunRecover(const Invocation& invocation) {
   Session session;
   if (const int opened = OpenForCluster(invocation, &session); opened != kOk) return opened;
@@ -126,6 +139,7 @@ int RunRecover(const Invocation& invocation) {
       ops::Recover(session.context(), {.point = has_point ? std::optional(point) : std::nullopt,
                                        .hosts = *hosts,
                                        .judge = ServersJudge(session.env.files, session.env.clock),
+                                       .ask_unproven = QuestionAboutUnproven(session),
                                        .check_only = flags.Bool("check"),
                                        .rehearsal = flags.Bool("rehearsal")});
   if (absl::IsUnimplemented(result.status()) && !flags.Bool("rehearsal"))

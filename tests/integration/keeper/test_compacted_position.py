@@ -3,20 +3,22 @@ import shutil
 
 import pytest
 from harness.programs import debian_packages
-from rig import b64, wait_for
+from rig import b64, program, wait_for
 from test_blind_keepers import exported_keys
 
 # etcd 3.4 drops the deletions of the revision at which it compacts.
-SERVERS = ["engram", pytest.param("etcd", marks=pytest.mark.slow), pytest.param("etcd-3.4", marks=pytest.mark.slow)]
+SERVERS = ["engram", pytest.param("etcd", marks=pytest.mark.slow), pytest.param("etcd-3.4", marks=pytest.mark.slow),
+           pytest.param("etcd-3.6", marks=pytest.mark.slow)]
 
 
-def rig_of(new_rig, server):
-    if server != "etcd-3.4":
-        return new_rig(server)
-    r = new_rig("etcd")
+def rig_of(new_rig, server, **options):
+    if server in ("engram", "etcd"):
+        return new_rig(server, **options)
+    r = new_rig("etcd", **options)
     r.member.wipe()
-    r.member.program = str(debian_packages("etcd-server", "etcd-client") / "usr/bin/etcd")
-    r.member.start()
+    r.member.program = (program("etcd-last-release", "etcd") if server == "etcd-3.6"
+                        else str(debian_packages("etcd-server", "etcd-client") / "usr/bin/etcd"))
+    r.client = r.member.start().client()
     return r
 
 

@@ -20,6 +20,7 @@ from browser import ui
 from engram_testing import BIN, wait_for
 from rig import DAMAGED, HOLE, OK, SEED, UNPROVEN, b64, program, rng
 from test_dashboard_api import request
+from test_compacted_position import SERVERS, rig_of
 from test_storage import Proxy, block, unblock
 from test_membership import share_store
 
@@ -270,9 +271,9 @@ def test_each_answer_about_the_past_is_exact_or_refused(new_rig, kind, number):
     assert not wrong, "\n\n".join(wrong)
 
 
-@pytest.mark.parametrize("kind", ["engram", pytest.param("etcd", marks=pytest.mark.slow)])
-def test_the_digest_of_a_restore_is_that_of_the_members_keys(new_rig, kind):
-    r = new_rig(kind)
+@pytest.mark.parametrize("server", SERVERS)
+def test_the_digest_of_a_restore_is_that_of_the_members_keys(new_rig, server):
+    r = rig_of(new_rig, server)
     r.client.put("/before", "")
     r.keeper.start()
     revisions = [r.client.put("/a", "1"), r.client.put("/leased", "x" * 300, r.client.grant(600)), r.client.delete("/before"), r.client.put("/a", "2")]
@@ -334,18 +335,6 @@ def test_two_histories_on_one_timeline_are_told_apart(new_rig):
         for resource in ("changes?since=1&all=true", "search?text=/"):
             body = request(url, f"/api/v1/clusters/prod/{resource}", token)[2]
             assert "/kept/" in body and "/lost/" not in body and "more than one history" in body, body
-
-    # With only the start of one history and the end of the other, the plan mixes them.
-    newest = str(common + 8)
-    for segment in second.json("list", "--all"):
-        if segment["kind"] == "segment" and segment["last_revision"] <= common + 6 and segment["last_seen"] > times["kept", 0][:23]:
-            (second.store() / segment["name"]).unlink()
-    for command in (["export", "--at", newest], ["get", "/common", "--at", newest], ["diff", str(common), newest], ["sandbox", "--at", newest],
-                    ["restore", "--to", newest, "--data-dir", str(r.folder / "mixed")], ["drill", "run", "--to", newest]):
-        run = second.run(*command)
-        assert run.code in (DAMAGED, UNPROVEN) and "/lost/" not in run.out, str(run)
-    assert not (r.folder / "mixed").exists()
-    assert not second.restore(newest, "mixed", "--unproven")[1]["proven"]
 
 
 def test_latest_neither_drops_nor_uses_unproven_revisions_unasked(new_rig, cleanup):

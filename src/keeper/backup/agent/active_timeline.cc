@@ -4,6 +4,7 @@
 
 #include <algorithm>
 #include <utility>
+#include <variant>
 #include <vector>
 
 #include "agent/open_alarm.h"
@@ -18,6 +19,10 @@ constexpr std::string_view kBacklog = "";
 // So much longer than a segment's interval, a pause in the writes is a quiet time.
 constexpr base::Duration kQuietAfter = std::chrono::seconds(5);
 constexpr size_t kArchiveStatesMax = 2'000'000;
+// Only a cluster that is never compacted has that many earlier ends in each snapshot.
+constexpr size_t kPassedMax = 256;
+// A member that flaps leaves each run unproven. This is still before Kubernetes compacts them.
+constexpr base::Duration kCompleteEvery = std::chrono::minutes(2);
 
 // When the cluster had nothing later than the snapshot; 0: unknown, since a survivor may lag.
 catalog::Time NewestAt(const catalog::Object& snapshot) {
@@ -38,10 +43,11 @@ SnapshotMarks MarksOfSnapshots(const catalog::Inventory& stored,
   return marks;
 }
 
-std::string FollowsSuspectText(const std::string& why) {
-  return catalog::HasCause<catalog::cause::Follows>(why)
-             ? why
-             : std::string(catalog::kFollowsSuspect) + why;
+void FollowSuspect(const std::string& why, catalog::Object* snapshot) {
+  if (why.empty() || !snapshot->suspect.empty()) return;
+  const std::string_view lead =
+      why.starts_with(catalog::kFollowsSuspect) ? "" : catalog::kFollowsSuspect;
+  snapshot->SetSuspect(catalog::cause::Follows{}, std::string(lead) + why);
 }
 
 ActiveTimeline::ActiveTimeline(const base::Clock& clock, const config::Cluster& cluster,
@@ -133,6 +139,11 @@ void ActiveTimeline::OnStoredStates(std::vector<catalog::Object> newest) {
   }
 }
 
+void ActiveTimeline::OnStoredEnds(std::set<int64_t> revisions) {
+  const base::MutexLock lock(mutex_);
+  stored_ends_ = std::move(revisions);
+}
+
 void ActiveTimeline::OnStoredMarks(SnapshotMarks marks) {
   const base::MutexLock lock(mutex_);
   stored_marks_ = std::move(marks);
@@ -164,14 +175,15 @@ void ActiveTimeline::SetAlarmLocked(std::optional<OpenAlarm> alarm) {
 void ActiveTimeline::OnDistrusted(const catalog::Object& snapshot) {
   const base::MutexLock lock(mutex_);
   if (state_.last_full.has_value() && state_.last_full->name == snapshot.FirstName()) {
-    state_.last_full->suspect = snapshot.suspect;
+    state_.last_full->SetSuspect(snapshot.cause, snapshot.suspect);
   }
 }
 
 capture::ArchivePosition ActiveTimeline::ResumeArchive() {
   const base::MutexLock lock(mutex_);
   // A snapshot holds those revisions too, and shows whether the cluster still has that history.
-  if (std::exchange(state_.archive.unproven, false)) triggers_.Want("the last run was not proven");
+  if (std::exchange(state_.archive.unproven, false))
+    state_.incomplete_until = std::max(state_.incomplete_until, state_.archive.revision);
   if (state_.archive.revision != 0) return state_.archive;
   // After the last snapshot, where there is one: else what came since would be in neither.
   const std::optional<catalog::Object>& last = state_.last_full;
@@ -222,7 +234,22 @@ void ActiveTimeline::OnKeysRead(const capture::States& states,
   }
   state_.archive = position;
   if (std::exchange(state_.archive.unproven, false))
-    triggers_.Want("some revisions were not proven");
+    state_.incomplete_until = std::max(state_.incomplete_until, states.last());
+}
+
+void ActiveTimeline::OnIncomplete(int64_t revision) {
+  const base::MutexLock lock(mutex_);
+  state_.incomplete_until = std::max(state_.incomplete_until, revision);
+}
+
+void ActiveTimeline::DoubtMember(uint64_t member_id) {
+  const base::MutexLock lock(mutex_);
+  state_.doubted_members.insert(member_id);
+}
+
+int64_t ActiveTimeline::newest_digested() const {
+  const base::MutexLock lock(mutex_);
+  return archive_states_.last();
 }
 
 void ActiveTimeline::OnWitness() {
@@ -314,6 +341,8 @@ ActiveTimeline::SnapshotNeed ActiveTimeline::NeedForSnapshot() const {
           ? catalog::TakenWithoutQuorum(last)
           : state_.mark.revision > std::max(last.last_revision, state_.archive.revision);
   if (for_quorum || catalog::IsDistrusted(last)) return SnapshotNeed::kRequired;
+  if (state_.incomplete_until > last.last_revision && clock_.Monotonic() >= completes_from_)
+    return SnapshotNeed::kRequired;
   const bool due = catalog::NextDue(now, last.first_seen.from, policy_.full_every) <= now;
   return due ? SnapshotNeed::kScheduled : SnapshotNeed::kNone;
 }
@@ -364,7 +393,7 @@ std::string ActiveTimeline::UnstoredSuspicion() const {
       writer_->depot->WaitStored(last->name, 1, base::Duration(0)).ok()) {
     return "";
   }
-  return FollowsSuspectText(last->suspect);
+  return last->suspect;
 }
 
 void ActiveTimeline::EndSnapshot(bool taken) {
@@ -389,8 +418,32 @@ std::vector<Delivery> ActiveTimeline::Deliveries(
   return deliveries;
 }
 
+std::vector<catalog::State> ActiveTimeline::Passed(const capture::States& states) const {
+  const base::MutexLock lock(mutex_);
+  std::set<int64_t> ends = stored_ends_;
+  ends.insert(state_.archive.revision);
+  if (state_.last_full.has_value()) ends.insert(state_.last_full->last_revision);
+  std::vector<catalog::State> passed;
+  for (auto end = ends.rbegin(); end != ends.rend() && passed.size() < kPassedMax; ++end) {
+    if (*end < states.last() && states.At(*end) != 0) passed.push_back({*end, states.At(*end)});
+  }
+  std::ranges::reverse(passed);
+  return passed;
+}
+
 void ActiveTimeline::OnSnapshot(const catalog::Object& snapshot) {
   const base::MutexLock lock(mutex_);
+  if (state_.last_full.has_value()) {
+    stored_ends_.insert(state_.last_full->last_revision);
+    if (state_.incomplete_until > state_.last_full->last_revision)
+      completes_from_ = clock_.Monotonic() + kCompleteEvery;
+  }
+  if (snapshot.Proven()) state_.doubted_members.clear();
+  const catalog::SuspicionCause cause = snapshot.Cause();
+  if (const auto* dispute = std::get_if<catalog::cause::Dispute>(&cause)) {
+    state_.doubted_members.insert(
+        {snapshot.member_id, dispute->with_archive ? archive_member_ : dispute->with_member});
+  }
   const bool only_scheduled =
       state_.last_full.has_value() && state_.archive.revision != 0 && !triggers_.was_requested();
   state_.last_full = snapshot;

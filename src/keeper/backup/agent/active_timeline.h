@@ -29,8 +29,9 @@ namespace agent {
 using SnapshotMarks = std::map<std::string, std::string>;
 SnapshotMarks MarksOfSnapshots(const catalog::Inventory& stored, const catalog::Timeline& timeline);
 
-// The mark of a snapshot that carries on the alarm of one that is suspect because of `why`.
-std::string FollowsSuspectText(const std::string& why);
+// Makes a snapshot carry on the alarm of one that is suspect because of `why`, unless that is empty
+// or it is suspect itself.
+void FollowSuspect(const std::string& why, catalog::Object* snapshot);
 
 class ActiveTimeline {
  public:
@@ -54,6 +55,8 @@ class ActiveTimeline {
   void OnStoredSnapshot(const catalog::Object& snapshot);
   // NewestStates() of it. One that differs from this keeper's archive calls for a snapshot.
   void OnStoredStates(std::vector<catalog::Object> newest);
+  // The revisions at which its snapshots and runs in the stores end.
+  void OnStoredEnds(std::set<int64_t> revisions);
   void OnStoredMarks(SnapshotMarks marks);
   SnapshotMarks stored_marks() const;
   // Follows the alarm in the stores, and its acceptance. Returns whether the state has changed.
@@ -69,6 +72,11 @@ class ActiveTimeline {
   std::vector<capture::KnownState> ExpectedStates() const;
   void OnKeysRead(const capture::States& states, const capture::ArchivePosition& position);
   void OnWitness();
+  // See StateFile::incomplete_until and doubted_members.
+  void OnIncomplete(int64_t revision);
+  void DoubtMember(uint64_t member_id);
+  // The newest revision that a run of this process has a digest of; below 1: none.
+  int64_t newest_digested() const;
   void OnRevision(const capture::WholeRevision& revision, uint64_t member_id);
   // Whether the log should reach the stores now: since the last call, writes began after a quiet
   // time, or a witness was recorded.
@@ -97,11 +105,13 @@ class ActiveTimeline {
   // stay open, and so do earlier ones unless it was `taken`.
   std::optional<catalog::Object> BeginSnapshot();
   void EndSnapshot(bool taken);
-  // Why the next snapshot is suspect if the last one is and no store has it: the next may get there
+  // Why the last snapshot is suspect, if no store has it: the next may get there
   // first, or alone, and the alarm must come with it. Otherwise empty.
   std::string UnstoredSuspicion() const;
   // What the snapshot after `previous` is compared with.
   std::vector<Delivery> Deliveries(const std::optional<catalog::Object>& previous) const;
+  // catalog::Object::passed of a snapshot with these digests.
+  std::vector<catalog::State> Passed(const capture::States& states) const;
   // The snapshot went into the spool.
   void OnSnapshot(const catalog::Object& snapshot);
 
@@ -129,6 +139,9 @@ class ActiveTimeline {
   SnapshotMarks stored_marks_ ABSL_GUARDED_BY(mutex_);
   std::set<std::string> outlived_ ABSL_GUARDED_BY(mutex_);
   std::vector<catalog::Object> stored_states_ ABSL_GUARDED_BY(mutex_);
+  std::set<int64_t> stored_ends_ ABSL_GUARDED_BY(mutex_);
+  // By the steady clock: when the next snapshot may be taken for `incomplete_until`.
+  base::Duration completes_from_ ABSL_GUARDED_BY(mutex_) = base::Duration(0);
   // The last ones that were seen. Each calls for one snapshot at most.
   uint64_t rights_ ABSL_GUARDED_BY(mutex_) = 0;
   std::set<std::string> storage_versions_ ABSL_GUARDED_BY(mutex_);

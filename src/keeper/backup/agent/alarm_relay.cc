@@ -19,8 +19,9 @@ bool RaisesAlarm(const catalog::Object& snapshot) {
   return !snapshot.suspect.empty() && !catalog::IsDistrusted(snapshot);
 }
 
-// Why `snapshot` is suspect, if one of `stores` would not show an alarm otherwise. A dispute is
-// left out: this keeper compares the members itself, and a mark would set the last good point back.
+// The reason of an alarm that `snapshot` has to carry, if one of `stores` would not show an alarm
+// otherwise. A dispute is left out: this keeper compares the members itself, and a mark would set
+// the last good point back.
 std::string SuspicionToRelay(const catalog::Alarm& alarm, const std::vector<std::string>& stores,
                              const catalog::Object& snapshot) {
   std::vector<const catalog::Object*> before = alarm.suspects;
@@ -34,7 +35,7 @@ std::string SuspicionToRelay(const catalog::Alarm& alarm, const std::vector<std:
     });
   };
   if (before.empty() || std::ranges::all_of(stores, shows_it)) return "";
-  return FollowsSuspectText(before.front()->suspect);
+  return before.front()->suspect;
 }
 
 }  // namespace
@@ -42,8 +43,7 @@ std::string SuspicionToRelay(const catalog::Alarm& alarm, const std::vector<std:
 void AlarmRelay::Consult(ActiveTimeline& timeline, const std::optional<catalog::Object>& previous,
                          catalog::Object* snapshot) {
   const catalog::SuspicionLimits limits{.share = context_.cluster.suspect_share};
-  const bool lost_keys =
-      previous.has_value() && catalog::HasCause<catalog::cause::KeysLost>(snapshot->suspect);
+  const bool lost_keys = previous.has_value() && snapshot->HasCause<catalog::cause::KeysLost>();
   const std::optional<catalog::Object> own = timeline.state().last_full;
   const bool news = timeline.stored_marks() != relayed_ || (own.has_value() && RaisesAlarm(*own));
   const bool several_stores = context_.cluster.stores.size() > 1;
@@ -53,14 +53,12 @@ void AlarmRelay::Consult(ActiveTimeline& timeline, const std::optional<catalog::
   // Stores that cannot be read may come back empty.
   if (const std::optional<OpenAlarm> open = timeline.state().alarm;
       open.has_value() && (!stored.ok() || StoresLack(*stored, *open))) {
-    if (snapshot->suspect.empty()) snapshot->suspect = FollowsSuspectText(open->why);
+    FollowSuspect(open->why, snapshot);
     return;
   }
   if (!stored.ok()) return;  // the uploads report that, and the next snapshot tries again
   if (const std::optional<catalog::Alarm> alarm = catalog::FindAlarm(*stored)) {
-    if (snapshot->suspect.empty()) {
-      snapshot->suspect = SuspicionToRelay(*alarm, context_.cluster.stores, *snapshot);
-    }
+    FollowSuspect(SuspicionToRelay(*alarm, context_.cluster.stores, *snapshot), snapshot);
     return;
   }
 
@@ -68,7 +66,8 @@ void AlarmRelay::Consult(ActiveTimeline& timeline, const std::optional<catalog::
   const catalog::Object* newest = catalog::NewestSnapshot(*stored, timeline.id());
   if (lost_keys && newest != nullptr && newest->last_revision > previous->last_revision &&
       newest->last_revision <= snapshot->last_revision) {
-    snapshot->suspect = catalog::Suspicion(*newest, *snapshot, limits);
+    snapshot->SetSuspect(catalog::cause::KeysLost{},
+                         catalog::Suspicion(*newest, *snapshot, limits));
   }
   if (!several_stores) return;
   if (const absl::Status repeated = RepeatAcceptances(timeline, *stored); !repeated.ok()) {
@@ -98,7 +97,9 @@ absl::Status AlarmRelay::RepeatAcceptances(ActiveTimeline& timeline,
   if (unknown.empty()) return absl::OkStatus();
   std::vector<ledger::Fact> facts;
   facts.reserve(unknown.size());
-  for (const auto& [name, why] : unknown) facts.emplace_back(ledger::Suspected{name, why});
+  // Without an alarm, only the sides of an accepted dispute are still suspect.
+  for (const auto& [name, why] : unknown)
+    facts.emplace_back(ledger::Suspected{name, why, catalog::cause::Distrusted{}});
   return timeline.writer()->depot->Note(facts);
 }
 

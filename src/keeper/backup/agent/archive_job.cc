@@ -6,6 +6,7 @@
 #include <optional>
 #include <utility>
 
+#include "agent/row_file.h"
 #include "base/log.h"
 #include "base/status.h"
 #include "capture/membership.h"
@@ -81,7 +82,8 @@ absl::Status ArchiveJob::StartWatch() {
                                    .keeper_version = ENGRAM_VERSION,
                                    .position = timeline_->ResumeArchive(),
                                    .expected = timeline_->ExpectedStates(),
-                                   .avoided_member = avoided_member_};
+                                   .avoided_member = avoided_member_,
+                                   .read_budget = &read_budget_};
   std::erase_if(options.expected,
                 [&](const auto& known) { return disputed_.contains(known.digest); });
   const repository::Environment& env = context_.env;
@@ -130,7 +132,8 @@ absl::Status ArchiveJob::AfterWatch(const capture::ArchiveEnd& end) {
 absl::Status ArchiveJob::AfterOtherState(const capture::ArchiveEnd& end) {
   RETURN_IF_ERROR(tracker_.Check());
   if (tracker_.current() != timeline_) return absl::OkStatus();
-  const capture::HistoryMark mark = timeline_->state().mark;
+  const StateFile known = timeline_->state();
+  const capture::HistoryMark& mark = known.mark;
   if (capture::VoterCount(mark.members) <= 1) return tracker_.OnDiverged(*timeline_, end.text);
 
   const std::vector<capture::KnownState> others = tracker_.cluster().StatesOfVoters(
@@ -141,8 +144,9 @@ absl::Status ArchiveJob::AfterOtherState(const capture::ArchiveEnd& end) {
   const uint64_t recorder = end.expected.member_id;
   const bool recorder_left =
       recorder != 0 && std::ranges::count(mark.members, recorder, &catalog::Member::id) == 0;
-  if (!others_have(end.expected) && !recorder_left)
+  if (!others_have(end.expected) && !recorder_left && !known.doubted_members.contains(recorder))
     return tracker_.OnDiverged(*timeline_, end.text);
+  if (!others_have(end.found)) timeline_->DoubtMember(end.found.member_id);
 
   LOG_ERROR("members disagree: compare `etcdctl endpoint hashkv --cluster`",
             {"cluster", context_.cluster.name}, {"revision", end.found.revision},
@@ -217,6 +221,13 @@ absl::Status ArchiveJob::Witness(const catalog::Witness& witness) {
   }
   return recorded;
 }
+
+void ArchiveJob::Rows(const capture::KnownState& state, const events::LiveRows& rows) {
+  SaveKnownRows(context_, capture::KnownRows::Encode(
+                              {timeline_->id(), state.revision, state.member_id}, rows));
+}
+
+void ArchiveJob::LeaseUnknown(int64_t revision) { timeline_->OnIncomplete(revision); }
 
 void ArchiveJob::Rights(uint64_t rights) { timeline_->OnRights(rights); }
 

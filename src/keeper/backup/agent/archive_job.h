@@ -54,6 +54,8 @@ class ArchiveJob final : private capture::ArchiveSink {
   void Seen(const capture::WholeRevision& revision, uint64_t member_id) override;
   void KeysRead(const capture::States& states, const capture::ArchivePosition& position) override;
   absl::Status Witness(const catalog::Witness& witness) override;
+  void Rows(const capture::KnownState& state, const events::LiveRows& rows) override;
+  void LeaseUnknown(int64_t revision) override;
   void Rights(uint64_t rights) override;
   void Watched(const capture::ArchivePosition& position, base::Duration at) override;
   void Covered(base::Duration at) override;
@@ -70,6 +72,7 @@ class ArchiveJob final : private capture::ArchiveSink {
 
   std::shared_ptr<ActiveTimeline> timeline_;  // of the watch; may no longer be the current one
   int gap_attempts_ = 0;                      // since the last segment
+  capture::ReadBudget read_budget_;
   // After members were found to disagree: the one that stands alone, and what is not looked for
   // again.
   uint64_t avoided_member_ = 0;

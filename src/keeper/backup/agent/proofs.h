@@ -22,6 +22,8 @@ struct Delivery {
   std::string name;        // kArchiveName, or that of a snapshot
   uint64_t member_id = 0;  // 0: unknown
   capture::States states;
+  // Unless 0, a compacted revision whose rows the snapshot contradicts: capture/known_rows.h.
+  int64_t contradicted = 0;
 };
 // The state after a snapshot or a segment. It is empty if that has none, or is distrusted.
 Delivery DeliveryOf(const catalog::Object& object);

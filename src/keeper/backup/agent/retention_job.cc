@@ -95,6 +95,11 @@ absl::StatusOr<RetentionRun> RetentionJob::Prune() {
   const catalog::Time now = clock_watch_.Look();
   ASSIGN_OR_RETURN(const auto repository,
                    context_.backups.Read({.mark_missing = true, .recheck_damage = true}));
+  ASSIGN_OR_RETURN(std::string forked, tracker_.EndIfForked(repository));
+  if (!forked.empty()) {
+    recheck_after_ = std::min(kFirstRecheck, cluster.retention.every);
+    return RetentionRun{.stopped = std::move(forked)};
+  }
   const std::vector<repository::OpenedStore>& stores = repository.stores();
   const maintenance::StoreClocks clocks = maintenance::AskClocks(env, stores);
   if (clocks.Agree()) clock_watch_.Confirm();

@@ -6,6 +6,7 @@
 #include <utility>
 
 #include "agent/proofs.h"
+#include "agent/row_file.h"
 #include "base/log.h"
 #include "base/status.h"
 #include "base/time_text.h"
@@ -13,6 +14,7 @@
 #include "capture/quorum.h"
 #include "capture/sealed_file.h"
 #include "catalog/breaks.h"
+#include "catalog/recordings.h"
 #include "client/methods.h"
 #include "proto/rpc.pb.h"
 #include "repository/guard_names.h"
@@ -40,16 +42,18 @@ bool IsOfCluster(const capture::MemberState& source, const capture::HistoryMark&
 }
 
 // Whether the other voters confirm a snapshot that differs from a delivery, also the one that sent
-// that.
-bool NoVoterHasTheOldState(capture::Cluster& cluster, const capture::HistoryMark& mark,
+// that, unless its data was in doubt already.
+bool NoVoterHasTheOldState(capture::Cluster& cluster, const StateFile& known,
                            const capture::Full& full, const std::vector<Delivery>& deliveries) {
   const capture::States& own = full.examination.states;
   for (const Delivery& old : deliveries) {
-    const int64_t revision = std::min(own.last(), old.states.last());
+    const int64_t revision =
+        old.contradicted != 0 ? own.first : std::min(own.last(), old.states.last());
     const events::StateDigest found = own.At(revision);
-    if (found == 0 || old.states.At(revision) == 0 || old.states.At(revision) == found) continue;
+    if (old.contradicted == 0 && !catalog::StatesDiffer(found, old.states.At(revision))) continue;
+    if (known.doubted_members.contains(old.member_id)) return false;
     const std::vector<capture::KnownState> others =
-        cluster.StatesOfVoters(mark, full.member.member_id, revision, kMemberTimeout);
+        cluster.StatesOfVoters(known.mark, full.member.member_id, revision, kMemberTimeout);
     const bool sender_answered =
         old.member_id == full.member.member_id ||
         std::ranges::count(others, old.member_id, &capture::KnownState::member_id) > 0;
@@ -91,6 +95,7 @@ base::Duration SnapshotJob::Step() {
   // One that is under way may be the one that is due.
   if (!taking_mutex_.try_lock()) return kPollEvery;
   const base::MutexLock taking(taking_mutex_, std::adopt_lock);
+  tracker_.EndIfForked(TimelineTracker::Doubts::kLasting);
   if (clock.Monotonic() >= poll_at_ && !IsDue(*tracker_.current())) {
     PollCluster();
     poll_at_ = clock.Monotonic() + kPollClusterEvery;
@@ -136,6 +141,7 @@ void SnapshotJob::PollCluster() {
 
 absl::StatusOr<BackupResult> SnapshotJob::Take(const SnapshotProgress& progress) {
   const base::MutexLock taking(taking_mutex_);
+  tracker_.EndIfForked(TimelineTracker::Doubts::kAll);
   return TakeLocked({.progress = progress});
 }
 
@@ -202,7 +208,7 @@ absl::StatusOr<std::optional<BackupResult>> SnapshotJob::TakeOn(
   if (!IsOfCluster(full.member, before, timeline.state().mark)) return std::nullopt;
 
   catalog::Object object = Describe(timeline, download);
-  if (Prove(timeline, full, previous, &object) && previous.has_value()) {
+  if (Prove(timeline, download, previous, &object) && previous.has_value()) {
     // Another history has outgrown the old one unseen.
     RETURN_IF_ERROR(tracker_.OnDiverged(timeline, object.suspect));
     return std::nullopt;
@@ -215,11 +221,17 @@ absl::StatusOr<std::optional<BackupResult>> SnapshotJob::TakeOn(
     }
   }
   relay_.Consult(timeline, previous, &object);
-  if (object.suspect.empty()) object.suspect = timeline.UnstoredSuspicion();
+  FollowSuspect(timeline.UnstoredSuspicion(), &object);
 
   RETURN_IF_ERROR(Submit(timeline, full, object));
   timeline.OnSnapshot(object);
   tracker_.Save();
+  // Either side of a dispute may be wrong, so neither is compared again.
+  if (catalog::IsDisputed(object) || download.contradicts.has_value()) {
+    ForgetKnownRows(context_);
+  } else if (!download.rows.empty()) {
+    SaveKnownRows(context_, download.rows);
+  }
   return BackupResult{.object = std::move(object),
                       .member = full.member,
                       .received_in = full.received_in,
@@ -233,6 +245,7 @@ absl::StatusOr<SnapshotJob::Download> SnapshotJob::DownloadFromAnyMember(
   const repository::Environment& env = context_.env;
   const std::string scratch = context_.PathOf(repository::kScratchName);
   std::optional<uint64_t> source;
+  Download download;
   // After a restore or a lost host, the daemon archives nothing until it has its first snapshot.
   const bool resumes_backups = request.scheduled &&
                                !tracker_.current()->state().last_full.has_value() &&
@@ -255,6 +268,10 @@ absl::StatusOr<SnapshotJob::Download> SnapshotJob::DownloadFromAnyMember(
             if (context_.scheduler.stopping()) return absl::CancelledError("stopped");
             source = member.member_id;
             return throttle_.AtPiece(member.endpoint, is_awaited);
+          },
+      .inspect =
+          [&](const bolt::ReadTx& db, const capture::Examination& examination) {
+            return InspectRows(db, examination, source.value_or(0), &download);
           }};
   if (previous.has_value()) {
     // Snapshots of different members check each other.
@@ -264,9 +281,13 @@ absl::StatusOr<SnapshotJob::Download> SnapshotJob::DownloadFromAnyMember(
   absl::Status first_failure;
   while (true) {
     source.reset();
+    download = {};
     auto full = capture::TakeFull(tracker_.cluster(), env.files, env.clock, env.random, options);
-    std::string strain = throttle_.End();
-    if (full.ok()) return Download{.full = *std::move(full), .strain = std::move(strain)};
+    download.strain = throttle_.End();
+    if (full.ok()) {
+      download.full = *std::move(full);
+      return download;
+    }
     first_failure.Update(full.status());
     // A full disk is no fault of the member.
     if (!source.has_value() || absl::IsResourceExhausted(full.status())) return first_failure;
@@ -275,6 +296,26 @@ absl::StatusOr<SnapshotJob::Download> SnapshotJob::DownloadFromAnyMember(
     LOG_WARN("a snapshot failed; trying another member", {"cluster", context_.cluster.name},
              {"error", full.status()});
   }
+}
+
+absl::Status SnapshotJob::InspectRows(const bolt::ReadTx& db,
+                                      const capture::Examination& examination, uint64_t member_id,
+                                      Download* download) const {
+  const std::shared_ptr<ActiveTimeline> timeline = tracker_.current();
+  const int64_t compacted = examination.bounds.compact_revision;
+  if (!context_.cluster.policy.archive()) {
+    ASSIGN_OR_RETURN(
+        download->rows,
+        capture::KnownRows::Encode({timeline->id(), examination.bounds.revision, member_id}, db));
+  }
+  if (timeline->newest_digested() >= compacted) return absl::OkStatus();
+  const std::optional<catalog::Object> last = timeline->state().last_full;
+  if (last.has_value() && catalog::IsDistrusted(*last)) return absl::OkStatus();
+  const std::optional<capture::KnownRows> known = LoadKnownRows(context_, timeline->id());
+  if (!known.has_value() || known->origin().revision >= compacted) return absl::OkStatus();
+  ASSIGN_OR_RETURN(const bool fits, known->CanPrecede(db, compacted));
+  if (!fits) download->contradicts = known->origin();
+  return absl::OkStatus();
 }
 
 catalog::Object SnapshotJob::Describe(const ActiveTimeline& timeline,
@@ -305,6 +346,7 @@ catalog::Object SnapshotJob::Describe(const ActiveTimeline& timeline,
   object.keeper_version = ENGRAM_VERSION;
   object.kubernetes_version = kubernetes_version_();
   object.state = examination.states.At(object.last_revision);
+  object.passed = timeline.Passed(examination.states);
   object.rights = examination.rights;
   object.key_count = examination.key_count;
   object.prefix_counts = examination.prefix_counts;
@@ -317,15 +359,24 @@ catalog::Object SnapshotJob::Describe(const ActiveTimeline& timeline,
   return object;
 }
 
-bool SnapshotJob::Prove(const ActiveTimeline& timeline, const capture::Full& full,
+bool SnapshotJob::Prove(const ActiveTimeline& timeline, const Download& download,
                         const std::optional<catalog::Object>& previous,
                         catalog::Object* object) const {
+  const capture::Full& full = download.full;
+  const StateFile known = timeline.state();
   SnapshotEvidence evidence{.previous = previous,
                             .deliveries = timeline.Deliveries(previous),
-                            .history_break = timeline.state().history_break,
+                            .history_break = known.history_break,
                             .suspect_share = context_.cluster.suspect_share,
                             .now = context_.env.clock.Wall()};
-  // Without an archive, nothing else reaches across a compaction.
+  if (const auto& rows = download.contradicts; rows.has_value()) {
+    const bool of_snapshot = !context_.cluster.policy.archive() && known.last_full.has_value();
+    evidence.deliveries.push_back(
+        {.name = of_snapshot ? known.last_full->name : std::string(kArchiveName),
+         .member_id = rows->member_id,
+         .contradicted = rows->revision});
+  }
+  // Without an archive, nothing else proves the rows that were written since.
   if (!context_.cluster.policy.archive() && !context_.cluster.hashkv_by_rpc &&
       full.origin.voters > 1 && previous.has_value() &&
       previous->last_revision < object->compact_revision) {
@@ -338,9 +389,8 @@ bool SnapshotJob::Prove(const ActiveTimeline& timeline, const capture::Full& ful
   }
   const bool differs_from_itself = JudgeSnapshot(full, evidence, object);
   if (full.origin.voters == 1) return differs_from_itself;
-  return catalog::HasCause<catalog::cause::Dispute>(object->suspect) &&
-         NoVoterHasTheOldState(tracker_.cluster(), timeline.state().mark, full,
-                               evidence.deliveries);
+  return object->HasCause<catalog::cause::Dispute>() &&
+         NoVoterHasTheOldState(tracker_.cluster(), known, full, evidence.deliveries);
 }
 
 absl::Status SnapshotJob::ProveByRpc(const capture::Full& full, catalog::Object* object) const {
@@ -368,9 +418,11 @@ absl::Status SnapshotJob::ProveByRpc(const capture::Full& full, catalog::Object*
   const int64_t compact = std::max(int64_t{0}, response->compact_revision());
   if (compact != object->compact_revision) return absl::OkStatus();
   if (response->hash() != full.examination.hash.hash) {
-    object->suspect = fmt::format(
-        "HashKV at revision {} is {:08x} in the snapshot, and member {:x} reports {:08x}",
-        object->last_revision, full.examination.hash.hash, witness, response->hash());
+    object->SetSuspect(
+        catalog::cause::Dispute{},
+        fmt::format(
+            "HashKV at revision {} is {:08x} in the snapshot, and member {:x} reports {:08x}",
+            object->last_revision, full.examination.hash.hash, witness, response->hash()));
     return absl::OkStatus();
   }
   object->proofs.push_back({.method = catalog::Proof::Method::kHashByRpc,

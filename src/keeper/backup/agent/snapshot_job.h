@@ -18,6 +18,7 @@
 #include "agent/work_sharing.h"
 #include "base/mutex.h"
 #include "capture/full.h"
+#include "capture/known_rows.h"
 
 namespace agent {
 
@@ -46,6 +47,9 @@ class SnapshotJob {
   struct Download {
     capture::Full full;
     std::string strain;
+    // The state from before a compaction that it cannot have grown from.
+    std::optional<capture::KnownRows::Origin> contradicts;
+    std::string rows;  // its own, encoded, where no run saves them
   };
   // The last snapshot did not fit into the spool, or onto its disk.
   struct NoRoom {
@@ -65,9 +69,11 @@ class SnapshotJob {
                                                      const Request& request);
   absl::StatusOr<Download> DownloadFromAnyMember(const std::optional<catalog::Object>& previous,
                                                  const Request& request);
+  absl::Status InspectRows(const bolt::ReadTx& db, const capture::Examination& examination,
+                           uint64_t member_id, Download* download) const;
   catalog::Object Describe(const ActiveTimeline& timeline, const Download& download) const;
   // Returns whether the snapshot is of another history.
-  bool Prove(const ActiveTimeline& timeline, const capture::Full& full,
+  bool Prove(const ActiveTimeline& timeline, const Download& download,
              const std::optional<catalog::Object>& previous, catalog::Object* object) const;
   absl::Status ProveByRpc(const capture::Full& full, catalog::Object* object) const;
   absl::Status Submit(const ActiveTimeline& timeline, const capture::Full& full,

@@ -176,6 +176,11 @@ absl::StatusOr<StateFile> LoadState(base::Files& files, const std::string& path)
       parsed.value("archived_unproven", json(!known && !digest.empty())) == true;
   if (has("archived_member", &json::is_number_unsigned))
     state.archive.member_id = parsed["archived_member"];
+  if (has("incomplete_until", &json::is_number_integer))
+    state.incomplete_until = parsed["incomplete_until"];
+  for (const json& id : parsed.value("doubted_members", json::array())) {
+    if (id.is_number_unsigned()) state.doubted_members.insert(id.get<uint64_t>());
+  }
   state.archive.at = catalog::Time(parsed["archived_at"].get<int64_t>());
   state.watched_at = catalog::Time(parsed["watched_at"].get<int64_t>());
   state.archive.previous_sha256 = parsed["previous_sha256"];
@@ -227,6 +232,8 @@ absl::Status SaveState(base::Files& files, const std::string& path, const StateF
       {"archived_unproven", state.archive.unproven},
       {"archived_at", state.archive.at.count()},
       {"watched_at", state.watched_at.count()},
+      {"incomplete_until", state.incomplete_until},
+      {"doubted_members", state.doubted_members},
       {"previous_sha256", state.archive.previous_sha256},
       {"last_full", full},
       {"last_full_name", state.last_full.has_value() ? state.last_full->name : std::string()},

@@ -2,7 +2,9 @@
 // costs a new timeline's name and a proof at most. Blocking; any thread.
 #pragma once
 
+#include <cstdint>
 #include <optional>
+#include <set>
 #include <string>
 
 #include "absl/status/status.h"
@@ -42,6 +44,11 @@ struct StateFile {
   capture::HistoryMark mark;  // the newest state of the cluster that was seen
   capture::ArchivePosition archive;
   catalog::Time watched_at{0};
+  // The archive lacks digests or a lease's TTL up to here, so a snapshot has to follow.
+  int64_t incomplete_until = 0;
+  // Members that others have disagreed with, until a snapshot is proven again. If their data
+  // changes, they were repaired.
+  std::set<uint64_t> doubted_members;
   // The last full, whole facts; nothing before the first one.
   std::optional<catalog::Object> last_full;
   std::optional<catalog::Break> history_break;  // until the timeline's first snapshot is taken

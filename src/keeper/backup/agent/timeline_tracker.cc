@@ -10,8 +10,11 @@
 #include "capture/quorum.h"
 #include "catalog/breaks.h"
 #include "catalog/bundles.h"
+#include "catalog/histories.h"
+#include "catalog/timetable.h"
 #include "catalog/windows.h"
 #include "ledger/load.h"
+#include "maintenance/history_reader.h"
 #include "repository/notes.h"
 
 namespace agent {
@@ -28,6 +31,16 @@ uint64_t HighestBundleNumber(const catalog::Inventory& stored, const ledger::Pla
       highest = std::max(highest, catalog::NumberOfBundle(object));
   }
   return highest;
+}
+
+// A copy of the cluster has outlived `own`, and then fallen silent. Its timeline would stay the
+// current one, and `latest` would be its data.
+bool IsOfCopyThatIsGone(const catalog::Inventory& stored, const catalog::Timeline& later,
+                        const catalog::Timeline& own, catalog::Time now) {
+  constexpr base::Duration kThreeHeads = std::chrono::minutes(3);
+  return later.cluster_id == own.cluster_id &&
+         catalog::OutlivedBy(stored, later).contains(own.Name()) &&
+         catalog::Timetable(stored, later).end().value_or(now) < now - kThreeHeads;
 }
 
 }  // namespace
@@ -172,7 +185,10 @@ absl::Status TimelineTracker::Choose(const std::optional<StateFile>& remembered,
 
   // A running keeper whose own history continues may join a timeline, but starts none: two keepers
   // of different clusters under one name would take turns at that for ever.
-  if (continues && choice.follows.has_value()) return absl::OkStatus();
+  if (continues && choice.follows.has_value() &&
+      !IsOfCopyThatIsGone(*stored, *choice.follows, current()->id(), context_.env.clock.Wall())) {
+    return absl::OkStatus();
+  }
   if (choice.follows.has_value()) {
     LOG_WARN("the cluster's history has diverged from the backups: a new timeline begins",
              {"cluster", context_.cluster.name}, {"why", choice.why},
@@ -257,12 +273,65 @@ void TimelineTracker::Observe(const catalog::Inventory& stored) {
     timeline->OnStoredSnapshot(*newest);
   }
   timeline->OnStoredStates(NewestStates(stored, timeline->id()));
+  ObserveHistories(stored, *timeline);
   for (const catalog::Object& object : stored.objects) {
     if (catalog::IsDistrusted(object)) timeline->OnDistrusted(object);
   }
   const std::vector<catalog::Timeline> all = catalog::TimelinesOf(stored);
   superseded_ = std::find(all.begin(), all.end(), timeline->id()) != all.end() &&
                 all.back() != timeline->id();
+}
+
+void TimelineTracker::ObserveHistories(const catalog::Inventory& stored, ActiveTimeline& timeline) {
+  const catalog::Histories histories(stored, timeline.id());
+  std::set<int64_t> ends;
+  for (const catalog::Recording& one : histories.recordings()) ends.insert(one.last);
+  timeline.OnStoredEnds(std::move(ends));
+
+  const base::MutexLock lock(mutex_);
+  const auto before = std::exchange(doubts_, {});
+  for (const auto* meetings : {&histories.forks(), &histories.open()}) {
+    for (const catalog::Meeting& meeting : *meetings) {
+      if (histories.DisputeOf(meeting) != nullptr) continue;
+      std::pair names(meeting.ended->back().name, meeting.other->ObjectOf(meeting.revision()).name);
+      const auto known = before.find(names);
+      const Doubt fresh = meetings == &histories.forks() ? Doubt::kLasting : Doubt::kNew;
+      doubts_[std::move(names)] =
+          known == before.end() ? fresh : std::max(known->second, Doubt::kLasting);
+    }
+  }
+}
+
+void TimelineTracker::EndIfForked(Doubts which) {
+  bool due = false;
+  {
+    const base::MutexLock lock(mutex_);
+    for (auto& [names, doubt] : doubts_) {
+      if (doubt == Doubt::kRead || (doubt == Doubt::kNew && which == Doubts::kLasting)) continue;
+      doubt = Doubt::kRead;
+      due = true;
+    }
+  }
+  if (!due) return;
+  const auto stored = context_.backups.Read({.stores_alone = true,
+                                             .timeout = kStoresPatience,
+                                             .cancelled = &context_.scheduler.stopping()});
+  const absl::Status status = stored.ok() ? EndIfForked(*stored).status() : stored.status();
+  if (status.ok()) return;
+  LOG_WARN("cannot make sure that the timeline has one history", {"cluster", context_.cluster.name},
+           {"error", status});
+  const base::MutexLock lock(mutex_);
+  doubts_.clear();  // the next readings raise them again
+}
+
+absl::StatusOr<std::string> TimelineTracker::EndIfForked(const repository::Repository& stored) {
+  const std::shared_ptr<ActiveTimeline> timeline = current();
+  // Another keeper has ended it already, and this one is about to follow.
+  const std::vector<catalog::Timeline> all = catalog::TimelinesOf(stored.inventory());
+  if (all.empty() || all.back() != timeline->id()) return "";
+  std::string why = maintenance::WhyForked(stored, timeline->id());
+  if (!why.empty()) RETURN_IF_ERROR(base::Annotate(OnDiverged(*timeline, why), why));
+  return why;
 }
 
 absl::StatusOr<catalog::Inventory> TimelineTracker::ObserveStores() {

@@ -3,10 +3,12 @@
 #pragma once
 
 #include <atomic>
+#include <map>
 #include <memory>
 #include <optional>
 #include <set>
 #include <string>
+#include <utility>
 #include <vector>
 
 #include "absl/status/status.h"
@@ -42,6 +44,15 @@ class TimelineTracker {
   absl::Status Check();
   // The same, when its data has shown that `ended` is over.
   absl::Status OnDiverged(const ActiveTimeline& ended, const std::string& why);
+  // Ends the current timeline if the stores have two histories on it, so that the running cluster
+  // gets one of its own, and a person is asked. Reads the stores only where Observe has left
+  // doubts: any, or those that two readings in a row had, unlike the ends of growing runs. A
+  // failure is logged, and must not keep a snapshot from being taken.
+  enum class Doubts { kLasting, kAll };
+  void EndIfForked(Doubts which);
+  // The same with a catalog that was just read, whatever the doubts. Returns why it was ended;
+  // empty: it has one history.
+  absl::StatusOr<std::string> EndIfForked(const repository::Repository& stored);
   // Takes note of what the stores hold, which other keepers may have added to.
   void Observe(const catalog::Inventory& stored);
   // Reads them for that, and returns what they hold.
@@ -69,6 +80,7 @@ class TimelineTracker {
   // Adds to foreign_ the later timelines whose data the cluster of the current one does not have.
   void FindForeignTimelines(const catalog::Inventory& stored, const capture::HistoryMark& now)
       ABSL_EXCLUSIVE_LOCKS_REQUIRED(history_mutex_);
+  void ObserveHistories(const catalog::Inventory& stored, ActiveTimeline& timeline);
   absl::Status Enter(const TimelineChoice& choice) ABSL_EXCLUSIVE_LOCKS_REQUIRED(history_mutex_);
   // Also reads `ended`, unless that is null.
   absl::StatusOr<catalog::Inventory> LoadStored(base::Duration timeout,
@@ -91,6 +103,10 @@ class TimelineTracker {
   std::optional<capture::HistoryMark> expected_ ABSL_GUARDED_BY(mutex_);
   std::vector<std::string> passed_over_ ABSL_GUARDED_BY(history_mutex_);  // as it was logged
   std::set<catalog::Timeline> foreign_ ABSL_GUARDED_BY(history_mutex_);   // as in HistoryEvidence
+  // By the names of two objects that differ where one of them ends, or that the catalog cannot
+  // compare there.
+  enum class Doubt { kNew, kLasting, kRead };
+  std::map<std::pair<std::string, std::string>, Doubt> doubts_ ABSL_GUARDED_BY(mutex_);
   RetentionRun retention_ ABSL_GUARDED_BY(mutex_);
   maintenance::ClockState clock_ ABSL_GUARDED_BY(mutex_);
 };

@@ -42,7 +42,9 @@ constexpr base::Duration kStepMin = std::chrono::seconds(1);
 constexpr size_t kKnownLeasesMax = 1'000'000;
 // Measurements of the lag that wait for their revision; an hour's.
 constexpr size_t kOwedMax = 3600;
-constexpr base::Duration kEndedLeaseLifeMax = std::chrono::hours(1);
+// A longer bound says nothing of the TTL, and would let a dead client's lock last as long.
+constexpr base::Duration kEndedLeaseLifeMax = std::chrono::minutes(1);
+constexpr base::Duration kRowsEvery = std::chrono::minutes(10);
 constexpr int kReadFailuresMax = 3;
 constexpr size_t kSaltBytes = 16;
 
@@ -88,8 +90,10 @@ class Archiver::Session {
       }
       // What is whole is kept, however the stream ended; of another history nothing is.
       if (end_.has_value() && end_->why != ArchiveEnd::Why::kAnotherHistory &&
-          end_->why != ArchiveEnd::Why::kOtherState)
+          end_->why != ArchiveEnd::Why::kOtherState) {
         CloseSegment();
+        ReportRows();
+      }
     }
     return stalled_.ok() || stopping ? end_ : std::nullopt;
   }
@@ -146,7 +150,8 @@ class Archiver::Session {
       const std::lock_guard lock(s_.mutex);
       s_.stream = stream_.get();
     }
-    ReadKeys();
+    if (options_.read_budget != nullptr) next_page_at_ = options_.read_budget->next_read_at();
+    if (s_.clock.Monotonic() >= next_page_at_) ReadKeys();
     return std::nullopt;
   }
 
@@ -156,6 +161,8 @@ class Archiver::Session {
     read_failure_ = keys_.ReadPage(*client_);
     read_failures_ = read_failure_.ok() ? 0 : read_failures_ + 1;
     const base::Duration now = s_.clock.Monotonic();
+    if (options_.read_budget != nullptr && read_failure_.ok())
+      options_.read_budget->Spend(now - began, now);
     const base::Duration rest = read_failure_.ok() ? (now - began) / 2 : kProgressEvery;
     next_page_at_ = keys_.all_read() ? now : now + rest;
   }
@@ -187,6 +194,14 @@ class Archiver::Session {
     stored.member_id = source_.member_id;
     stored.unproven = !proven;
     s_.sink.KeysRead(states, stored);
+    ReportRows();
+  }
+
+  void ReportRows() {
+    rows_reported_at_ = s_.clock.Monotonic();
+    if (!keys_.finished() || std::exchange(rows_reported_, keys_.newest()) == keys_.newest())
+      return;
+    s_.sink.Rows({keys_.newest(), newest_state_, source_.member_id}, keys_.rows());
   }
 
   void Compare(const States& states) {
@@ -234,6 +249,7 @@ class Archiver::Session {
     const base::Duration early = measure ? kCloseBeforeMeasuring : base::Duration(0);
     if (now - segment_opened_ >= interval_ - early) CloseSegment();
     if (now - rights_asked_ >= kProgressEvery && interval_ > kProgressEvery) LookUpRights();
+    if (now - rows_reported_at_ >= kRowsEvery) ReportRows();
     if (!measure) return std::nullopt;
     std::optional<ArchiveEnd> end = MeasureLag();
     progress_asked_ = s_.clock.Monotonic();
@@ -438,6 +454,7 @@ class Archiver::Session {
 
   std::vector<events::LeaseGrant> TakeGrants() {
     LookUpLeases();
+    if (!met_leases_.empty()) s_.sink.LeaseUnknown(writer_->next_revision() - 1);
     for (const auto& [id, since] : std::exchange(met_leases_, {})) {
       grants_.push_back({.id = id, .ttl_seconds = 0});
       s_.known_leases.erase(id);
@@ -483,8 +500,9 @@ class Archiver::Session {
                               options_.timeline.Name(), options_.writer, object.first_revision,
                               object.last_revision, base::CompactUtc(object.last_seen.to));
     const base::Duration complete_at = std::min(object.last_seen.to, not_yet_seen_);
+    const std::vector<events::LeaseGrant> grants = TakeGrants();
     closed_.push_back({.object = std::move(object),
-                       .plain = writer_->Finish(TakeGrants()),
+                       .plain = writer_->Finish(grants),
                        .complete_at = complete_at});
     writer_.reset();
     if (stalled_.ok()) StoreClosed();
@@ -531,6 +549,8 @@ class Archiver::Session {
   base::Duration next_page_at_{0};
   absl::Status read_failure_;
   int read_failures_ = 0;
+  int64_t rows_reported_ = 0;  // their revision
+  base::Duration rows_reported_at_{0};
   std::optional<ArchiveEnd> other_state_;
   struct Closed {
     catalog::Object object;

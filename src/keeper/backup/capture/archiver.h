@@ -42,9 +42,10 @@ struct ArchiverOptions {
   uint64_t segment_bytes_max = uint64_t{8} << 20;
   vault::SealOptions seal;
   std::string keeper_version;
-  ArchivePosition position;          // where to go on
-  std::vector<KnownState> expected;  // what the timeline has at some revisions
-  uint64_t avoided_member = 0;       // as for ChooseArchiveSource
+  ArchivePosition position;           // where to go on
+  std::vector<KnownState> expected;   // what the timeline has at some revisions
+  uint64_t avoided_member = 0;        // as for ChooseArchiveSource
+  ReadBudget* read_budget = nullptr;  // shared by all runs; null: there is no limit
 };
 
 // What an archiver hands out, on the thread of Step().
@@ -61,6 +62,10 @@ class ArchiveSink {
   virtual void KeysRead(const States& states, const ArchivePosition& position) = 0;
   // For the segments that were handed out before that.
   virtual absl::Status Witness(const catalog::Witness& witness) = 0;
+  // The live keys at a revision: when they are read, every ten minutes, and when the run ends.
+  virtual void Rows(const KnownState& /*state*/, const events::LiveRows& /*rows*/) {}
+  // The member did not tell the TTL of a lease that a key has got by this revision.
+  virtual void LeaseUnknown(int64_t /*revision*/) {}
   // catalog::Object::rights, each time that it was asked for.
   virtual void Rights(uint64_t rights) = 0;
   // At `at` the newest revision was that of `position`, and all up to it are archived.

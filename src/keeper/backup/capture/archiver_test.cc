@@ -113,14 +113,15 @@ class SlowWatchTest : public testing::Test, public base::Clock, public Network, 
     BeginRun();
     Archive();
   }
-  void BeginRun(const std::vector<KnownState>& expected = {}) {
+  void BeginRun(const std::vector<KnownState>& expected = {}, ReadBudget* budget = nullptr) {
     archiver_ = std::make_unique<Archiver>(*cluster_, files_, *this, random_,
                                            ArchiverOptions{.cluster = "c",
                                                            .timeline = {.cluster_id = 1},
                                                            .writer = "00000000000000aa",
                                                            .segment_every = seconds(2),
                                                            .position = {.revision = 1, .at = now_},
-                                                           .expected = expected},
+                                                           .expected = expected,
+                                                           .read_budget = budget},
                                            *this);
   }
   // One a second.
@@ -287,6 +288,19 @@ TEST_F(RunTest, AnotherDigestEndsTheRunBeforeItsRevisionIsStored) {
     EXPECT_EQ(end->found.digest, StateAt(differs));
     EXPECT_THAT(segments_, testing::IsEmpty());
   }
+}
+
+TEST_F(RunTest, AfterLongReadsTheNextOneWaitsAndSegmentsDoNot) {
+  ReadBudget budget;
+  budget.Spend(seconds(30), now_);
+  EXPECT_EQ(budget.next_read_at(), now_);
+  budget.Spend(seconds(1), now_);
+  BeginRun({}, &budget);
+  WriteAndArchive(8);
+  EXPECT_EQ(segments_.back().state, 0u);
+  WriteAndArchive(6);
+  EXPECT_EQ(witnesses_.size(), 1u);
+  EXPECT_EQ(segments_.back().state, StateAt(segments_.back().last_revision));
 }
 
 TEST_F(RunTest, ItOutlastsAnElectionButNotALostQuorum) {

@@ -160,12 +160,13 @@ absl::Status ReadMembers(const bolt::ReadTx& tx, std::vector<catalog::Member>* m
 
 // Reads what the examination leaves out, from a file that has passed it.
 absl::Status ReadOriginAndMembers(base::Files& files, base::Clock& clock, const std::string& path,
-                                  Full* full) {
+                                  const FullOptions& options, Full* full) {
   ASSIGN_OR_RETURN(const auto db,
                    bolt::DB::Open(files, path, {.read_only = true, .map_reserve_bytes = 0}, clock));
   const auto tx = db->BeginRead();
   ASSIGN_OR_RETURN(full->origin, snapshot::ReadOrigin(*tx));
-  return ReadMembers(*tx, &full->members);
+  RETURN_IF_ERROR(ReadMembers(*tx, &full->members));
+  return options.inspect ? options.inspect(*tx, full->examination) : absl::OkStatus();
 }
 
 }  // namespace
@@ -251,7 +252,7 @@ absl::StatusOr<Full> TakeFull(Cluster& cluster, base::Files& files, base::Clock&
                             full.member.endpoint, full.examination.bounds.revision,
                             full.member.revision);
   }
-  RETURN_IF_ERROR(ReadOriginAndMembers(files, clock, snapshot.path(), &full));
+  RETURN_IF_ERROR(ReadOriginAndMembers(files, clock, snapshot.path(), options, &full));
   // An error costs only the pacing: the file is removed all the same.
   if (paced) ShrinkGently(files, clock, snapshot.path()).IgnoreError();
   sealed.Keep();

@@ -13,6 +13,7 @@
 #include "base/clock.h"
 #include "base/files.h"
 #include "base/random.h"
+#include "bolt/tx.h"
 #include "capture/cluster.h"
 #include "capture/examine.h"
 #include "catalog/inventory.h"
@@ -44,6 +45,8 @@ struct FullOptions {
   // Asked before the download and between its pieces, which wait for the answer; an error gives it
   // up.
   std::function<absl::Status(const MemberState& member)> may_go_on = {};
+  // Called with the db once it has passed its examination; an error gives it up.
+  std::function<absl::Status(const bolt::ReadTx&, const Examination&)> inspect = {};
   // As for ChooseSnapshotSource.
   uint64_t previous_member = 0;
   std::set<uint64_t> failed_members = {};

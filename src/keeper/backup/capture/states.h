@@ -2,12 +2,14 @@
 // from its member, and then follows the changes. One thread.
 #pragma once
 
+#include <algorithm>
 #include <cstdint>
 #include <string>
 #include <vector>
 
 #include "absl/status/status.h"
 #include "absl/status/statusor.h"
+#include "base/clock.h"
 #include "client/client.h"
 #include "events/segment.h"
 #include "events/state.h"
@@ -55,6 +57,8 @@ class RunState {
 
   // The next revision. Returns its digest; 0 before Finish().
   events::StateDigest Apply(const events::RevisionView& revision);
+  int64_t newest() const { return newest_; }
+  const events::LiveRows& rows() const { return rows_; }  // of newest(), once finished
 
  private:
   void PinNewest();
@@ -68,6 +72,21 @@ class RunState {
   bool finished_ = false;
   std::vector<events::LiveRows::Change> waiting_;  // of the revisions after pinned_
   std::vector<size_t> waiting_ends_;               // where those of each revision end
+};
+
+// Each run reads all keys, so a member that flaps would be read without end. This allows 30 s of
+// reading at once, and then a tenth of the time. All times are by the steady clock.
+class ReadBudget {
+ public:
+  void Spend(base::Duration took, base::Duration now) {
+    paid_until_ = std::max(paid_until_, now) + kShare * took;
+  }
+  base::Duration next_read_at() const { return paid_until_ - kShare * kBurst; }
+
+ private:
+  static constexpr int kShare = 10;
+  static constexpr base::Duration kBurst = std::chrono::seconds(30);
+  base::Duration paid_until_{0};
 };
 
 // Reads all keys. OutOfRange if the member does not have that revision.

@@ -143,7 +143,8 @@ absl::StatusOr<AcceptResult> Accept(const Context& context) {
   catalog::Time not_before{0};
   for (const auto& [snapshot, suspect] : catalog::Accept(backups.inventory(), *alarm)) {
     const bool trusted = suspect.empty();
-    facts.emplace_back(ledger::Suspected{.name = snapshot->name, .why = suspect});
+    facts.emplace_back(ledger::Suspected{
+        .name = snapshot->name, .why = suspect, .cause = catalog::cause::Distrusted{}});
     if (trusted && snapshot->note.empty()) {
       facts.emplace_back(
           ledger::Annotated{.name = snapshot->name, .note = "accepted: " + snapshot->suspect});

@@ -169,7 +169,7 @@ absl::StatusOr<catalog::RestorePoint> FindDrillPoint(const Context& context, con
   }
   ASSIGN_OR_RETURN(const auto timeline, ParseTimeline(request.timeline));
   ASSIGN_OR_RETURN(const int64_t revision, RandomRevision(context, backups.inventory(), timeline));
-  return FindPoint(context, backups, revision, timeline);
+  return FindPoint(context, backups, revision, timeline, {.unproven = Unproven::kSkip});
 }
 
 drill::Options DrillOptions(const config::Cluster& cluster, const DrillRequest& request) {

@@ -18,16 +18,8 @@
 namespace ops {
 namespace {
 
+using catalog::BeganAt;
 using catalog::StatesDiffer;
-
-catalog::Time BeganAt(const catalog::Object& object) {
-  return object.kind == catalog::Kind::kFull ? catalog::SeenOf(object).to : object.first_seen.to;
-}
-catalog::Time EndedAt(const catalog::Recording& one) { return catalog::SeenOf(one.back()).to; }
-
-bool WasWatching(const catalog::Recording& one, catalog::Time time) {
-  return one.front().run != 0 && BeganAt(one.front()) <= time && time < EndedAt(one);
-}
 
 // Requires that the recording had begun by then.
 const catalog::Object& ObjectAt(const catalog::Recording& one, catalog::Time time) {
@@ -41,9 +33,8 @@ std::vector<const catalog::Recording*> ObserversAt(const std::vector<catalog::Re
   std::vector<const catalog::Recording*> observers;
   const catalog::Recording* last = nullptr;
   for (const catalog::Recording& one : all) {
-    if (WasWatching(one, time)) observers.push_back(&one);
-    if (BeganAt(one.front()) <= time && (last == nullptr || EndedAt(*last) <= EndedAt(one)))
-      last = &one;
+    if (one.WasWatching(time)) observers.push_back(&one);
+    if (one.BeganAt() <= time && (last == nullptr || last->EndedAt() <= one.EndedAt())) last = &one;
   }
   const bool has_digests = last != nullptr && (last->front().run != 0 || last->front().state != 0);
   if (observers.empty() && has_digests) observers.push_back(last);
@@ -62,52 +53,26 @@ std::vector<ExactPoint> DistinctStates(const std::vector<ExactPoint>& points) {
 
 }  // namespace
 
-Forks::Forks(const Context& context, const Backups& backups)
-    : context_(context),
-      inventory_(backups.inventory()),
-      fetcher_(context, backups),
-      states_(inventory_, fetcher_) {}
-
-const std::vector<catalog::Recording>& Forks::RecordingsOf(const catalog::Timeline& timeline) {
-  const auto [at, is_new] = recordings_.try_emplace(timeline);
-  if (!is_new) return at->second;
-  catalog::Parts parts = catalog::PartsOf(inventory_, timeline);
-  // One member's wrong value is no history, and has an alarm of its own.
-  std::erase_if(parts.fulls, [](const catalog::Object* snapshot) {
-    return catalog::IsDisputed(*snapshot) || catalog::IsDistrusted(*snapshot);
-  });
-  return at->second = catalog::RecordingsOf(parts);
+bool EndsUnproven(const catalog::RestorePoint& plan) {
+  return !plan.segments.empty() && catalog::AwaitsProof(*plan.segments.back().segment);
 }
 
-std::vector<Forks::Fork> Forks::Find(const catalog::Timeline& timeline,
-                                     absl::FunctionRef<bool(const Recording&)> counts) {
-  const std::vector<Recording>& all = RecordingsOf(timeline);
-  std::vector<Fork> pairs;
-  for (const Recording& one : all) {
-    if (!counts(one)) continue;
-    // A keeper compares each snapshot with its own run, so that costs no request here.
-    const bool compared = one.IsSnapshot() && std::ranges::any_of(all, [&](const Recording& run) {
-                            return !run.IsSnapshot() && run.Spans(one.last) &&
-                                   run.front().writer == one.front().writer &&
-                                   WasWatching(run, EndedAt(one));
-                          });
-    for (const Recording& other : all) {
-      if (compared || &other == &one || !other.Spans(one.last)) continue;
-      pairs.push_back({&one, &other, one.last});
-      states_.Expect(other, one.last);
-    }
-  }
-  std::erase_if(pairs, [&](const Fork& pair) {
-    return !StatesDiffer(states_.At(*pair.a, pair.revision), states_.At(*pair.b, pair.revision));
-  });
-  return pairs;
+Forks::Forks(const Context& context, const Backups& backups, IfTwo if_two)
+    : context_(context),
+      inventory_(backups.inventory()),
+      if_two_(if_two),
+      fetcher_(context, backups),
+      reader_(backups, fetcher_) {}
+
+const std::vector<catalog::Recording>& Forks::RecordingsOf(const catalog::Timeline& timeline) {
+  return reader_.Listed(timeline).recordings();
 }
 
 int64_t Forks::FirstDifference(const Recording& a, const Recording& b, int64_t differs_at) {
-  int64_t low = std::max(a.first, b.first);
+  int64_t low = std::max(a.Oldest(), b.Oldest());
   while (low < differs_at) {
     const int64_t middle = low + (differs_at - low) / 2;
-    if (StatesDiffer(states_.At(a, middle), states_.At(b, middle))) {
+    if (StatesDiffer(reader_.At(a, middle), reader_.At(b, middle))) {
       differs_at = middle;
     } else {
       low = middle + 1;
@@ -116,32 +81,21 @@ int64_t Forks::FirstDifference(const Recording& a, const Recording& b, int64_t d
   return differs_at;
 }
 
-// Adds the runs that began by reading the state in which one of these ended.
-std::vector<const catalog::Recording*> Forks::WithSuccessors(const Recording& first) {
-  std::vector<const Recording*> line = {&first};
-  for (size_t i = 0; i < line.size(); ++i) {
-    const int64_t end = line[i]->last;
-    const uint64_t state = states_.At(*line[i], end);
-    for (const Recording& next : RecordingsOf(first.front().timeline)) {
-      if (state != 0 && next.first == end && states_.At(next, end) == state &&
-          std::ranges::count(line, &next) == 0) {
-        line.push_back(&next);
-      }
-    }
-  }
-  return line;
-}
-
-// One for each recording that has the revision, runs first.
+// One for each recording that has the revision, runs first. A snapshot that only holds it is
+// downloaded only if the timeline has two histories.
 std::vector<ExactPoint> Forks::Recorded(const catalog::Timeline& timeline, int64_t revision) {
   std::vector<ExactPoint> points;
   for (const Recording& one : RecordingsOf(timeline)) {
-    if (one.Spans(revision)) points.push_back({timeline, revision, {}, revision, &one});
+    if (!one.Holds(revision)) continue;
+    if (one.Spans(revision) || (reader_.Listed(timeline).StandsAlone(one, revision) &&
+                                !reader_.Compared(timeline).forks().empty())) {
+      points.push_back({timeline, revision, {}, revision, &one});
+    }
   }
   std::stable_partition(points.begin(), points.end(),
                         [](const ExactPoint& p) { return !p.by->IsSnapshot(); });
-  for (const ExactPoint& point : points) states_.Expect(*point.by, revision);
-  for (ExactPoint& point : points) point.expected.state = states_.At(*point.by, revision);
+  for (const ExactPoint& point : points) reader_.segments().Expect(*point.by, revision);
+  for (ExactPoint& point : points) point.expected.state = reader_.At(*point.by, revision);
   return points;
 }
 
@@ -157,23 +111,28 @@ absl::StatusOr<uint64_t> Forks::StateByBuilding(const catalog::RestorePoint& poi
 
 // A later snapshot proves what a run that ended early could not. If `run` is given, its segments
 // have to reach that state: the snapshot alone may be of a later history.
-absl::StatusOr<ExactPoint> Forks::WithProof(ExactPoint exact, const Recording* run) {
+ExactPoint Forks::WithProof(ExactPoint exact, const Recording* run) {
   if (run != nullptr) exact.expected.last_run = run->front().run;
-  if (exact.expected.state != 0) return exact;
   for (const Recording& one : RecordingsOf(exact.timeline)) {
-    if (!one.IsSnapshot() || one.last < exact.revision ||
-        exact.revision < one.front().compact_revision) {
-      continue;
-    }
-    ASSIGN_OR_RETURN(exact.expected.state, StateByBuilding({.timeline = exact.timeline,
-                                                            .base = &one.front(),
-                                                            .revision = exact.revision}));
-    break;
+    if (exact.expected.state != 0 || !one.IsSnapshot()) continue;
+    exact.expected.state = reader_.At(one, exact.revision);
+    if (exact.expected.state != 0 && run == nullptr) exact.by = &one;
   }
   return exact;
 }
 
-absl::Status Forks::Refuse(const std::string& what, const std::vector<ExactPoint>& choices) {
+absl::StatusOr<ExactPoint> Forks::Choose(const std::string& what,
+                                         const std::vector<ExactPoint>& choices) {
+  const auto end_of = [&](const ExactPoint& choice) -> const Recording& {
+    return reader_.Compared(choice.timeline).EndOf(*choice.by);
+  };
+  if (if_two_ == IfTwo::kTakeOne) {
+    ExactPoint last = std::ranges::max(choices, {}, [&](const ExactPoint& choice) {
+      return choice.by == nullptr ? catalog::Time::max() : end_of(choice).EndedAt();
+    });
+    last.expected.contested = true;
+    return last;
+  }
   std::string message = fmt::format("{} histories {}; choose one:", choices.size(), what);
   for (const ExactPoint& choice : choices) {
     int64_t first = choice.revision, last = choice.revision;
@@ -185,16 +144,13 @@ absl::Status Forks::Refuse(const std::string& what, const std::vector<ExactPoint
     } else {
       for (const ExactPoint& other : choices) {
         if (&other == &choice || other.by == nullptr) continue;
-        first = std::min(first, FirstDifference(*choice.by, *other.by,
-                                                std::min({choice.revision, other.revision,
-                                                          choice.by->last, other.by->last})));
+        const int64_t shared =
+            std::min({choice.revision, other.revision, choice.by->last, other.by->last});
+        first = std::min(first, FirstDifference(*choice.by, *other.by, shared));
       }
       from = BeganAt(choice.by->ObjectOf(std::min(first, choice.by->last)));
-      to = from;
-      for (const Recording* one : WithSuccessors(*choice.by)) {
-        last = std::max(last, one->last);
-        to = std::max(to, EndedAt(*one));
-      }
+      last = end_of(choice).last;
+      to = std::max(from, end_of(choice).EndedAt());
     }
     message += fmt::format(
         "\n  {} or more, revisions {}–{}, seen {} to {}:\n    {}",
@@ -222,12 +178,19 @@ absl::StatusOr<ExactPoint> Forks::OfRevision(const catalog::RestorePoint& point,
   std::vector<ExactPoint> all;
   for (const catalog::RestorePoint& plan : plans) {
     std::vector<ExactPoint> recorded = DistinctStates(Recorded(plan.timeline, plan.revision));
-    if (recorded.empty() && (plans.size() > 1 || chosen != 0)) {
+    const bool needs_digest = plans.size() > 1 || chosen != 0 || EndsUnproven(plan);
+    if (recorded.empty() && needs_digest) {
+      recorded = DistinctStates(
+          {WithProof({plan.timeline, plan.revision, {}, plan.revision}, /*run=*/nullptr)});
+    }
+    // Backups of store formats 1 and 2 have no digests. What cannot be restored is no choice.
+    if (recorded.empty() && needs_digest && !EndsUnproven(plan)) {
       const absl::StatusOr<uint64_t> state = StateByBuilding(plan);
-      // What cannot be restored is no choice.
       if (state.ok()) recorded.push_back({plan.timeline, plan.revision, {*state}, plan.revision});
       if (!state.ok() && &plan == &plans.front()) return RestoreFailure(state.status());
     }
+    // Another timeline's state does not take the place of one that is merely not proven.
+    if (recorded.empty() && chosen == 0 && &plan == &plans.front()) break;
     all.insert(all.end(), recorded.begin(), recorded.end());
   }
   const std::vector<ExactPoint> choices = DistinctStates(all);
@@ -240,12 +203,9 @@ absl::StatusOr<ExactPoint> Forks::OfRevision(const catalog::RestorePoint& point,
                                      "names those that there are",
                                      catalog::RevisionText(point.revision, chosen)));
   }
-  if (!choices.empty()) return Refuse(fmt::format("have revision {}", point.revision), choices);
+  if (!choices.empty()) return Choose(fmt::format("have revision {}", point.revision), choices);
 
-  const ExactPoint exact{point.timeline, point.revision, {}, point.revision};
-  const bool unproven =
-      !point.segments.empty() && catalog::AwaitsProof(*point.segments.back().segment);
-  return unproven ? WithProof(exact, nullptr) : exact;
+  return ExactPoint{point.timeline, point.revision, {}, point.revision};
 }
 
 absl::StatusOr<ExactPoint> Forks::SeenBy(const Recording& recording, catalog::Time time) {
@@ -253,7 +213,7 @@ absl::StatusOr<ExactPoint> Forks::SeenBy(const Recording& recording, catalog::Ti
   ExactPoint exact{object.timeline, object.last_revision,   {}, 0,
                    &recording,      catalog::SeenOf(object)};
   if (time < catalog::SeenOf(object).to) {
-    const auto& inside = states_.Inside(object);
+    const auto& inside = reader_.segments().Inside(object);
     RETURN_IF_ERROR(inside.status());
     const auto count_by = [&](catalog::Time catalog::Seen::*bound) {
       return std::ranges::count_if(*inside, [&](const auto& r) { return r.seen.*bound <= time; });
@@ -268,7 +228,7 @@ absl::StatusOr<ExactPoint> Forks::SeenBy(const Recording& recording, catalog::Ti
     if (later->first_revision > object.last_revision && later->first_seen.from <= time)
       exact.possibly = later->last_revision;
   }
-  exact.expected.state = states_.At(recording, exact.revision);
+  exact.expected.state = reader_.At(recording, exact.revision);
   return exact;
 }
 
@@ -283,7 +243,7 @@ absl::StatusOr<ExactPoint> Forks::SeenByAll(const std::vector<const Recording*>&
     return std::pair(one.revision, one.expected.state != 0);
   });
   const auto proves_it = [&](const ExactPoint& one) {
-    return one.expected.state != 0 && WasWatching(*one.by, time);
+    return one.expected.state != 0 && one.by->WasWatching(time);
   };
   if (std::ranges::any_of(seen, proves_it))
     std::erase_if(seen, [](const ExactPoint& one) { return one.expected.state == 0; });
@@ -291,25 +251,25 @@ absl::StatusOr<ExactPoint> Forks::SeenByAll(const std::vector<const Recording*>&
   std::vector<ExactPoint> choices;
   for (const ExactPoint& one : seen) {
     const auto precedes = [&](const ExactPoint& ahead) {
-      const uint64_t then = states_.At(*ahead.by, one.revision);
+      const uint64_t then = reader_.At(*ahead.by, one.revision);
       if (then == 0 || one.expected.state == 0) return ahead.timeline == one.timeline;
       return then == one.expected.state;
     };
     if (std::ranges::none_of(choices, precedes)) choices.push_back(one);
   }
-  if (choices.size() > 1) return Refuse("have that time", choices);
+  if (choices.size() > 1) return Choose("have that time", choices);
 
   ExactPoint exact = choices.front();
   const auto head = inventory_.watched.find(exact.timeline);
   const bool idle = head != inventory_.watched.end() && head->second.first == exact.revision &&
                     time <= head->second.second;
-  if (!WasWatching(*exact.by, time) && !idle) {
+  if (!exact.by->WasWatching(time) && !idle) {
     exact.possibly =
         std::max(exact.possibly, catalog::Timetable(inventory_, exact.timeline).PossiblyAt(time));
     context_.messages.Warn(fmt::format(
         "no keeper is known to have watched the cluster at that time, and it had more than one "
         "history: this is its state when it was last seen before, at {}",
-        text::TimeText(EndedAt(*exact.by))));
+        text::TimeText(exact.by->EndedAt())));
   }
   exact.expected.contested = true;
   return exact.expected.state == 0 ? WithProof(exact, exact.by) : exact;
@@ -325,16 +285,16 @@ absl::StatusOr<ExactPoint> Forks::OfTime(catalog::Time time,
       named.value_or(planned.ok() ? planned->timeline : catalog::LivingAt(inventory_, time));
   const std::vector<Recording>& all = RecordingsOf(timeline);
   std::vector<const Recording*> observers = ObserversAt(all, time);
-  const bool watched = !observers.empty() && WasWatching(*observers.front(), time);
+  const bool watched = !observers.empty() && observers.front()->WasWatching(time);
   const bool seen_later =
-      std::ranges::any_of(all, [&](const Recording& one) { return EndedAt(one) > time; });
+      std::ranges::any_of(all, [&](const Recording& one) { return one.EndedAt() > time; });
 
   // A copy of the cluster may have run beside it, on a timeline of its own.
   std::vector<const Recording*> elsewhere;
   for (const catalog::Timeline& other : timelines) {
     if (named.has_value() || other == timeline) continue;
     for (const Recording& one : RecordingsOf(other)) {
-      if (WasWatching(one, time)) elsewhere.push_back(&one);
+      if (one.WasWatching(time)) elsewhere.push_back(&one);
     }
   }
   if (!elsewhere.empty()) {
@@ -347,31 +307,19 @@ absl::StatusOr<ExactPoint> Forks::OfTime(catalog::Time time,
     return exact;
   }
 
-  // Two histories look like clocks that disagree, or like a revision that no observer had.
-  std::vector<ExactPoint> recorded;
-  bool in_doubt = watched || !seen_later;
-  if (planned.ok()) {
-    recorded = Recorded(timeline, planned->revision);
-    const auto had_it = [&](const Recording* one) {
-      const catalog::Object& object = ObjectAt(*one, time);
-      return catalog::SeenOf(object).to <= time ? planned->revision == object.last_revision
-                                                : object.first_revision <= planned->revision &&
-                                                      planned->revision < object.last_revision;
-    };
-    in_doubt = planned->shown_twice || planned->clocks_differ_by > catalog::Time(0) ||
-               (!watched && seen_later) || DistinctStates(recorded).size() > 1 ||
-               !std::ranges::all_of(observers, had_it);
-  }
-  if (in_doubt && !observers.empty() &&
-      (DistinctStates(recorded).size() > 1 ||
-       !Find(timeline, [](const Recording&) { return true; }).empty())) {
+  // The times of one history say nothing of the other's, and would look like clocks that disagree.
+  if (!observers.empty() && (planned.ok() || watched || !seen_later) &&
+      !reader_.Compared(timeline).forks().empty()) {
     return SeenByAll(observers, time);
   }
   RETURN_IF_ERROR(planned.status());
 
+  // Two histories that have met again are no fork.
+  const std::vector<ExactPoint> recorded = Recorded(timeline, planned->revision);
   const std::vector<ExactPoint> choices = DistinctStates(recorded);
+  if (choices.size() > 1 && !observers.empty()) return SeenByAll(observers, time);
   if (choices.size() > 1)
-    return Refuse(fmt::format("have revision {}", planned->revision), choices);
+    return Choose(fmt::format("have revision {}", planned->revision), choices);
   ExactPoint exact{timeline, planned->revision, {}, planned->possibly};
   if (!choices.empty()) exact.expected.state = choices.front().expected.state;
   // A digest that was recorded only later may be that of a later history.
@@ -385,67 +333,94 @@ absl::StatusOr<ExactPoint> Forks::OfTime(catalog::Time time,
   return unproven != nullptr ? WithProof(exact, unproven) : exact;
 }
 
-absl::Status Forks::CheckLatest(const catalog::RestorePoint& latest) {
-  // What ended before the snapshot, by revision and by time, was left behind.
-  const std::vector<Fork> forks = Find(latest.timeline, [&](const Recording& one) {
-    return one.last >= latest.base->last_revision ||
-           EndedAt(one) >= catalog::SeenOf(*latest.base).to;
-  });
+absl::StatusOr<ExactPoint> Forks::OfLatest(const catalog::RestorePoint& newest) {
+  const catalog::Histories& histories = reader_.Compared(newest.timeline);
   std::vector<ExactPoint> ends;
-  for (const Fork& fork : forks) {
-    for (const Recording* side : {fork.a, fork.b}) {
-      const Recording* end = std::ranges::max(WithSuccessors(*side), {}, &Recording::last);
-      ends.push_back({latest.timeline, end->last, {states_.At(*end, end->last)}, end->last, side});
+  for (const catalog::Meeting& fork : histories.forks()) {
+    // A member's wrong value is left behind once a later snapshot is taken.
+    if (histories.DisputeOf(fork) != nullptr && fork.revision() < newest.base->last_revision &&
+        fork.ended->EndedAt() < catalog::SeenOf(*newest.base).to) {
+      continue;
+    }
+    for (const Recording* side : {fork.ended, fork.other}) {
+      const Recording& end = histories.EndOf(*side);
+      ends.push_back({newest.timeline, end.last, {end.back().state}, end.last, side});
     }
   }
+  if (ends.empty()) return OfRevision(newest, /*timeline_named=*/true, 0);
+
   std::ranges::stable_sort(ends, std::greater<>(), &ExactPoint::revision);
-  std::vector<ExactPoint> choices;
-  for (const ExactPoint& end : DistinctStates(ends)) {
-    const auto passes_it = [&](const ExactPoint& longer) {
-      return std::ranges::any_of(WithSuccessors(*longer.by), [&](const Recording* one) {
-        return states_.At(*one, end.revision) == end.expected.state;
-      });
-    };
-    if (std::ranges::none_of(choices, passes_it)) choices.push_back(end);
+  // After a gap, nothing tells which of them went on.
+  if (ends.front().revision < newest.revision) {
+    const std::vector<ExactPoint> after = Recorded(newest.timeline, newest.revision);
+    ends.insert(ends.begin(), after.begin(), after.end());
   }
-  if (choices.size() < 2) return absl::OkStatus();
-  return Refuse("took writes after they parted, so `latest` is refused", choices);
+  return Choose("took writes after they parted, so `latest` is refused", DistinctStates(ends));
 }
 
-std::vector<std::string> Forks::OfOtherHistories(const catalog::Timeline& timeline) {
-  const auto ended_at = [&](const Recording& one) {
-    return EndedAt(*std::ranges::max(WithSuccessors(one), {},
-                                     [](const Recording* next) { return EndedAt(*next); }));
+// The newest revision at which two lines of recordings agree; 0: none is known. Of snapshots, only
+// those of the fork are downloaded.
+int64_t Forks::NewestShared(const std::vector<const Recording*>& one,
+                            const std::vector<const Recording*>& other,
+                            const catalog::Meeting& fork) {
+  const auto oldest = [&](const Recording* r) {
+    return r == fork.ended || r == fork.other ? r->Oldest() : r->first;
   };
-  std::vector<std::string> names;
-  for (const Fork& fork : Find(timeline, [](const Recording&) { return true; })) {
-    const int64_t parted = FirstDifference(*fork.a, *fork.b, fork.revision);
+  int64_t shared = 0;
+  for (const Recording* a : one) {
+    for (const Recording* b : other) {
+      const int64_t low = std::max(oldest(a), oldest(b));
+      int64_t top = std::min(a->last, b->last);
+      if (top < low || top <= shared) continue;
+      if (low < top && StatesDiffer(reader_.At(*a, top), reader_.At(*b, top)))
+        top = std::max(low, FirstDifference(*a, *b, top) - 1);
+      const uint64_t state = reader_.At(*a, top);
+      if (state != 0 && state == reader_.At(*b, top)) shared = std::max(shared, top);
+    }
+  }
+  return shared;
+}
+
+std::set<std::string> Forks::OfOtherHistories(const catalog::Timeline& timeline) {
+  const catalog::Histories& histories = reader_.Compared(timeline);
+  const auto line_of = [&](const Recording* side) {
+    std::vector<const Recording*> line;
+    for (const Recording& one : histories.recordings()) {
+      if (&histories.EndOf(one) == &histories.EndOf(*side)) line.push_back(&one);
+    }
+    return line;
+  };
+  std::set<std::string> names;
+  for (const catalog::Meeting& fork : histories.forks()) {
+    std::vector<const Recording*> kept = line_of(fork.other), left = line_of(fork.ended);
+    const int64_t shared = NewestShared(kept, left, fork);
     // A run that found another state than the one it was to continue has no past here.
-    const auto standing = [&](const Recording* one) {
-      return std::pair(one->IsSnapshot() || one->first < parted ||
-                           !states_.Trace(timeline, parted, states_.At(*one, parted), 0)
-                                .value_or(catalog::RestorePoint())
-                                .segments.empty(),
-                       ended_at(*one));
+    const auto standing = [&](const std::vector<const Recording*>& line) {
+      return std::pair(shared != 0 || line.front()->IsSnapshot(),
+                       histories.EndOf(*line.front()).EndedAt());
     };
-    const Recording* other = standing(fork.a) < standing(fork.b) ? fork.a : fork.b;
-    for (const Recording* one : WithSuccessors(*other)) {
+    if (standing(kept) < standing(left)) std::swap(kept, left);
+    for (const Recording* one : left) {
       for (const catalog::Object* object : one->objects) {
-        if (object->last_revision >= parted) names.push_back(object->name);
+        if (object->last_revision > shared) names.insert(object->name);
       }
     }
   }
   return names;
 }
 
+std::set<std::string> ObjectsOfOtherHistories(const Context& context, const Backups& backups,
+                                              const catalog::Timeline& timeline) {
+  return Forks(context, backups).OfOtherHistories(timeline);
+}
+
 void FollowOneHistory(const Context& context, const std::string& timeline, Backups* backups) {
   const std::vector<catalog::Timeline> timelines = catalog::TimelinesOf(backups->inventory());
   std::set<std::string> left_out;
   for (const catalog::Timeline& one : timelines) {
-    const std::vector<std::string> names = Forks(context, *backups).OfOtherHistories(one);
+    const std::set<std::string> names = ObjectsOfOtherHistories(context, *backups, one);
     left_out.insert(names.begin(), names.end());
-    if (names.empty() || (timeline.empty() ? one != timelines.back() : one.Name() != timeline))
-      continue;
+    if (names.empty() || (!timeline.empty() && one.Name() != timeline)) continue;
     context.messages.Warn(fmt::format(
         "timeline {} has more than one history, and the changes of only one are read; `get`, "
         "`export` and `restore` reach each by its times",

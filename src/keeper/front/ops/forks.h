@@ -4,18 +4,17 @@
 #pragma once
 
 #include <cstdint>
-#include <map>
 #include <optional>
+#include <set>
 #include <string>
 #include <vector>
 
-#include "absl/functional/function_ref.h"
 #include "absl/status/statusor.h"
 #include "catalog/plan.h"
 #include "catalog/recordings.h"
+#include "maintenance/history_reader.h"
 #include "ops/backups.h"
 #include "ops/context.h"
-#include "restore/states.h"
 
 namespace ops {
 
@@ -29,11 +28,17 @@ struct ExactPoint {
   catalog::Seen seen;                      // for a time that `by` has resolved
 };
 
+// Whether no digest is recorded with the last segment of a plan.
+bool EndsUnproven(const catalog::RestorePoint& plan);
+
 // Where two histories fit, each method fails with kUnproven and one line for each.
 class Forks {
  public:
+  // What takes the place of that failure for a drill, which only has to restore some real state.
+  enum class IfTwo { kRefuse, kTakeOne };
+
   // The arguments outlive it.
-  Forks(const Context& context, const Backups& backups);
+  Forks(const Context& context, const Backups& backups, IfTwo if_two = IfTwo::kRefuse);
 
   // The state that `point` stands for, or the `chosen` one unless that is 0. Unless the timeline
   // was named, others count too, except for the current one once its break is accepted.
@@ -44,44 +49,41 @@ class Forks {
   absl::StatusOr<ExactPoint> OfTime(catalog::Time time,
                                     const std::optional<catalog::Timeline>& named,
                                     const absl::StatusOr<catalog::RestorePoint>& planned);
-  // Fails if another history has taken writes beside the one that ends in `latest`.
-  absl::Status CheckLatest(const catalog::RestorePoint& latest);
+  // The newest state of the timeline of `newest`, which has its highest revision.
+  absl::StatusOr<ExactPoint> OfLatest(const catalog::RestorePoint& newest);
 
-  // The objects of a timeline that are not of its newest history.
-  std::vector<std::string> OfOtherHistories(const catalog::Timeline& timeline);
+  // The objects of a timeline that are not of the history that was seen last.
+  std::set<std::string> OfOtherHistories(const catalog::Timeline& timeline);
 
  private:
   using Recording = catalog::Recording;
-  struct Fork {
-    const Recording* a;
-    const Recording* b;
-    int64_t revision;  // the newest that both have
-  };
 
   const std::vector<Recording>& RecordingsOf(const catalog::Timeline& timeline);
-  // Each pair with different digests, if `counts` accepts the one that ends first.
-  std::vector<Fork> Find(const catalog::Timeline& timeline,
-                         absl::FunctionRef<bool(const Recording&)> counts);
   int64_t FirstDifference(const Recording& a, const Recording& b, int64_t differs_at);
-  std::vector<const Recording*> WithSuccessors(const Recording& first);
+  int64_t NewestShared(const std::vector<const Recording*>& one,
+                       const std::vector<const Recording*>& other, const catalog::Meeting& fork);
 
   std::vector<ExactPoint> Recorded(const catalog::Timeline& timeline, int64_t revision);
   absl::StatusOr<uint64_t> StateByBuilding(const catalog::RestorePoint& point);
-  absl::StatusOr<ExactPoint> WithProof(ExactPoint exact, const Recording* run);
+  ExactPoint WithProof(ExactPoint exact, const Recording* run);
   absl::StatusOr<ExactPoint> SeenBy(const Recording& recording, catalog::Time time);
   absl::StatusOr<ExactPoint> SeenByAll(const std::vector<const Recording*>& observers,
                                        catalog::Time time);
-  absl::Status Refuse(const std::string& what, const std::vector<ExactPoint>& choices);
+  absl::StatusOr<ExactPoint> Choose(const std::string& what,
+                                    const std::vector<ExactPoint>& choices);
 
   const Context& context_;
   const catalog::Inventory& inventory_;
+  const IfTwo if_two_;
   RecordingFetcher fetcher_;
-  restore::RecordedStates states_;
-  std::map<catalog::Timeline, std::vector<Recording>> recordings_;
+  maintenance::HistoryReader reader_;
 };
 
-// For commands that read a range of changes: takes all but the newest history of each timeline out
-// of the loaded catalog. Warns if that affects `timeline`, or the current one if that is empty.
+// For commands that read a range of changes: takes all but one history of each timeline out of the
+// loaded catalog. Warns if that affects `timeline`, or any if that is empty.
 void FollowOneHistory(const Context& context, const std::string& timeline, Backups* backups);
+// The names of what it would take out of one timeline.
+std::set<std::string> ObjectsOfOtherHistories(const Context& context, const Backups& backups,
+                                              const catalog::Timeline& timeline);
 
 }  // namespace ops

@@ -225,6 +225,15 @@ absl::StatusOr<catalog::RestorePoint> PlanOf(const catalog::Inventory& inventory
                              inventory, exact.revision, exact.timeline);
     RETURN_IF_ERROR(planned.status());
   }
+  // By revision numbers, a plan would never come to a snapshot that alone has this history,
+  // or its proof.
+  if ((exact.expected.contested || EndsUnproven(*planned)) && exact.by != nullptr &&
+      exact.by->IsSnapshot() && exact.by->Holds(exact.revision)) {
+    planned->base = &exact.by->front();
+    planned->base_is_above = exact.by->last > exact.revision;
+    planned->segments.clear();
+    planned->bytes_to_fetch = planned->base->stored_bytes;
+  }
   planned->expected = exact.expected;
   planned->possibly = exact.possibly;
   return planned;
@@ -271,7 +280,9 @@ absl::Status RefuseUnproven(const Context& context, const catalog::RestorePoint&
 }
 
 absl::StatusOr<catalog::RestorePoint> SettleLatest(const Context& context, const Backups& backups,
-                                                   catalog::RestorePoint point, Unproven unproven) {
+                                                   catalog::RestorePoint point,
+                                                   const Choice& choice) {
+  const Unproven unproven = choice.unproven;
   const catalog::Inventory& inventory = backups.inventory();
   const catalog::Timeline timeline = point.timeline;
   const auto plan = [&](int64_t revision) {
@@ -286,7 +297,14 @@ absl::StatusOr<catalog::RestorePoint> SettleLatest(const Context& context, const
   if (newest_proven == point.revision || unproven == Unproven::kUse) return point;
   ASSIGN_OR_RETURN(const catalog::RestorePoint proven, plan(newest_proven));
   if (unproven == Unproven::kSkip) return proven;
-  return RefuseUnproven(context, point, proven, unproven);
+  if (!choice.ask) return RefuseUnproven(context, point, proven, unproven);
+  const bool wanted = choice.ask(fmt::format(
+      "No digest proves revisions {}–{}, which were archived before the keeper had read the "
+      "member's keys.\n  the newest proven revision:  {} ({})\n  with the unproven ones:      {} "
+      "({})\n",
+      proven.revision + 1, point.revision, proven.revision, text::TimeText(proven.seen.to),
+      point.revision, text::TimeText(point.seen.to)));
+  return wanted ? point : proven;
 }
 
 absl::StatusOr<catalog::RestorePoint> PointOfRevision(
@@ -298,14 +316,15 @@ absl::StatusOr<catalog::RestorePoint> PointOfRevision(
                          ? FindInAnyTimeline(context, inventory, *revision)
                          : catalog::Find(inventory, target, timeline);
   ASSIGN_OR_RETURN(catalog::RestorePoint point, PointOrFailure(found, inventory, target, timeline));
-  Forks forks(context, backups);
+  const bool for_drill = choice.unproven == Unproven::kSkip;
+  Forks forks(context, backups, for_drill ? Forks::IfTwo::kTakeOne : Forks::IfTwo::kRefuse);
   if (revision == nullptr) {
-    ASSIGN_OR_RETURN(point, SettleLatest(context, backups, point, choice.unproven));
-    RETURN_IF_ERROR(forks.CheckLatest(point));
+    ASSIGN_OR_RETURN(point, SettleLatest(context, backups, point, choice));
   }
-  ASSIGN_OR_RETURN(
-      const ExactPoint exact,
-      forks.OfRevision(point, timeline.has_value() || revision == nullptr, choice.state));
+  ASSIGN_OR_RETURN(const ExactPoint exact,
+                   revision == nullptr
+                       ? forks.OfLatest(point)
+                       : forks.OfRevision(point, timeline.has_value(), choice.state));
   return PlanOf(inventory, exact, point, std::nullopt);
 }
 
@@ -343,7 +362,7 @@ absl::StatusOr<catalog::Target> ParseTarget(const Context& context, const PointR
 }
 
 Choice ChoiceOf(const PointRequest& request) {
-  return {.state = TypedState(request.at), .unproven = request.unproven};
+  return {.state = TypedState(request.at), .unproven = request.unproven, .ask = request.ask};
 }
 
 absl::StatusOr<catalog::Target> ParseRangeEnd(const Context& context, const std::string& typed,

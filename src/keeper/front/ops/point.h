@@ -1,6 +1,7 @@
 // From what a user asks for to a restore point.
 #pragma once
 
+#include <functional>
 #include <optional>
 #include <string>
 
@@ -19,8 +20,12 @@ enum class Unproven {
   kRefuse,
   kOffer,  // as kRefuse, in a command that has --unproven
   kUse,
-  kSkip,  // the newest proven revision
+  kSkip,  // for a drill: the newest proven revision, and of two histories the one seen last
 };
+
+// Shows a person both points, in place of that refusal. Returns whether to use the unproven
+// revisions too.
+using AskUnproven = std::function<bool(const std::string& both_points)>;
 
 // A restore point as it is typed.
 struct PointRequest {
@@ -28,12 +33,14 @@ struct PointRequest {
   std::string timeline;       // its name; empty: the current one, or the one current at that time
   std::string flag;           // where `at` was typed, such as "--to", for error messages
   Unproven unproven = Unproven::kRefuse;
+  AskUnproven ask = {};
 };
 
 // What a person has decided beside the target.
 struct Choice {
   uint64_t state = 0;  // the digest of a revision that two histories have
   Unproven unproven = Unproven::kRefuse;
+  AskUnproven ask = {};
 };
 Choice ChoiceOf(const PointRequest& request);
 

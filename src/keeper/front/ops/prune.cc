@@ -6,9 +6,11 @@
 #include <string>
 
 #include "base/status.h"
+#include "maintenance/history_reader.h"
 #include "maintenance/prune.h"
 #include "maintenance/repair.h"
 #include "ops/backups.h"
+#include "ops/command_target.h"
 #include "ops/setup_records.h"
 #include "ops/status.h"
 #include "repository/dated_records.h"
@@ -78,6 +80,16 @@ absl::StatusOr<PruneResult> Prune(const Context& context, const PruneRequest& re
   const catalog::RetentionPlan plan =
       maintenance::PlanPruning(now, clocks, clock, shortens ? context.cluster.retention : longest,
                                backups.stores(), backups.catalog(), request.clock_is_right);
+  if (const auto& timelines = backups.inventory().timelines;
+      !timelines.empty() && plan.stopped.empty()) {
+    if (const std::string why = maintenance::WhyForked(backups, timelines.back()); !why.empty()) {
+      return Stopped(
+          context,
+          fmt::format("{}; run `{}`, which gives the running cluster a timeline of its own", why,
+                      ConfiguredCommand(context, "backup")),
+          {});
+    }
+  }
   if (!plan.stopped.empty()) {
     return Stopped(context, plan.stopped,
                    request.execute

@@ -271,7 +271,9 @@ class RecoveryRun {
     if (plan.members.front().treatment == recover::Treatment::kRestore) {
       RETURN_IF_ERROR(backups_.status());
       point.emplace(context_, *backups_, seen_);
-      RETURN_IF_ERROR(point->Choose(request_.point.value_or(PointRequest()), &plan));
+      PointRequest wanted = request_.point.value_or(PointRequest());
+      wanted.ask = request_.ask_unproven;
+      RETURN_IF_ERROR(point->Choose(wanted, &plan));
       RETURN_IF_ERROR(
           HostFailure(recover::CheckQuota(fleet_, point->Reader(), point->db_bytes(), &plan)));
     }

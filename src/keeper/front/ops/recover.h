@@ -20,6 +20,7 @@ struct RecoverRequest {
   std::optional<PointRequest> point;  // not set: the newest data, if any has to be restored
   HostsRequest hosts;                 // only members are named
   recover::Judge judge;
+  AskUnproven ask_unproven = {};  // empty: `latest` is refused instead
   bool check_only = false;
   bool rehearsal = false;  // on spare hosts, without keepers; nothing is written to the stores
 };

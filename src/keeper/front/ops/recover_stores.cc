@@ -4,6 +4,7 @@
 #include <fmt/ranges.h>
 
 #include <algorithm>
+#include <memory>
 #include <set>
 #include <variant>
 
@@ -277,8 +278,19 @@ absl::Status RecoveryPoint::Choose(PointRequest request, recover::Plan* plan) {
                    "the stores have logs of a signer that is not trusted, which may be newer: add "
                    "its --trusted-signer, or --to latest to do without them");
   }
-  if (!journal.point.empty())
-    request = {.at = journal.point, .timeline = journal.timeline, .unproven = request.unproven};
+  if (!journal.point.empty()) {
+    request.at = journal.point;
+    request.timeline = journal.timeline;
+  }
+  // A person is asked once, however often the point is looked up.
+  if (request.ask) {
+    request.ask = [this, ask = request.ask,
+                   answer = std::make_shared<std::optional<bool>>()](const std::string& both) {
+      if (!answer->has_value()) *answer = ask(both);
+      if (**answer) request_.unproven = Unproven::kUse;
+      return **answer;
+    };
+  }
   if (request.unproven == Unproven::kRefuse) request.unproven = Unproven::kOffer;
   ASSIGN_OR_RETURN(const catalog::Target target, ParseTarget(context_, request));
   const auto* const time = std::get_if<catalog::Time>(&target);

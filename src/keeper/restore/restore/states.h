@@ -9,18 +9,12 @@
 #include <vector>
 
 #include "absl/status/statusor.h"
-#include "base/clock.h"
-#include "base/files.h"
 #include "catalog/inventory.h"
 #include "catalog/plan.h"
 #include "catalog/recordings.h"
 #include "repository/fetch.h"
 
 namespace restore {
-
-// Computes the digest of the newest state in a db file, which is that of `revision`.
-absl::StatusOr<uint64_t> StateOfDb(base::Files& files, base::Clock& clock, const std::string& path,
-                                   int64_t revision);
 
 // Fetches a segment only where the catalog does not tell, and then once. The arguments outlive it.
 class RecordedStates {

@@ -237,7 +237,7 @@ Cluster ReadCluster(Fields* fields, const Surroundings& surroundings) {
   }
   fields->Flag("encryption_key_elsewhere", &cluster.encryption_key_elsewhere);
   fields->Flag("hashkv_by_rpc", &cluster.hashkv_by_rpc);
-  cluster.lease_ttl_default = hours(1);
+  cluster.lease_ttl_default = std::chrono::minutes(1);
   fields->Time("lease_ttl_default", {.min = seconds(1), .max = kTenYears},
                &cluster.lease_ttl_default);
   cluster.suspect_share = 0.5;

@@ -52,10 +52,10 @@ Turn TurnOf(const Inventory& inventory, const Timeline& timeline) {
 // in the revisions, at which the archive ends.
 bool ArchiveIsSound(const Inventory& inventory, const Timeline& timeline) {
   return std::ranges::all_of(SnapshotsOf(inventory, timeline), [](const Object* snapshot) {
-    const SuspicionCause parsed = ParseSuspicion(snapshot->suspect);
+    const SuspicionCause parsed = snapshot->Cause();
     if (const auto* dispute = std::get_if<cause::Dispute>(&parsed)) return !dispute->with_archive;
-    return HasCause<cause::None, cause::Distrusted, cause::CorruptSource, cause::Salvage>(
-        snapshot->suspect);
+    return snapshot
+        ->HasCause<cause::None, cause::Distrusted, cause::CorruptSource, cause::Salvage>();
   });
 }
 
@@ -87,7 +87,7 @@ std::string SuspectSnapshotText(const Object& snapshot) {
 }
 
 bool Disputes(const Object& disputed, const Object& other) {
-  const SuspicionCause parsed = ParseSuspicion(disputed.suspect);
+  const SuspicionCause parsed = disputed.Cause();
   const auto* dispute = std::get_if<cause::Dispute>(&parsed);
   if (dispute == nullptr) return false;
   if (dispute->with_snapshot == other.name ||
@@ -118,7 +118,7 @@ std::string WhyBaseIsDistrusted(const Inventory& inventory, const Timeline& time
 }  // namespace
 
 bool IsDisputed(const Object& snapshot) {
-  return HasCause<cause::Dispute, cause::CorruptSource>(snapshot.suspect);
+  return !snapshot.suspect.empty() && snapshot.HasCause<cause::Dispute, cause::CorruptSource>();
 }
 
 std::vector<const Object*> EvidenceAgainst(const Inventory& inventory, const Timeline& timeline,

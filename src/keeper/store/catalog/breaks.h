@@ -67,7 +67,7 @@ std::vector<const Object*> EvidenceAgainst(const Inventory& inventory, const Tim
                                            const std::function<bool(const Object&)>& stays);
 
 inline bool IsDistrusted(const Object& snapshot) {
-  return HasCause<cause::Distrusted>(snapshot.suspect);
+  return !snapshot.suspect.empty() && snapshot.HasCause<cause::Distrusted>();
 }
 
 // What accepting an alarm makes of a snapshot.

@@ -9,10 +9,12 @@
 #include <optional>
 #include <set>
 #include <string>
+#include <utility>
 #include <vector>
 
 #include "base/clock.h"
 #include "catalog/shared.h"
+#include "catalog/suspicion_cause.h"
 
 namespace catalog {
 
@@ -104,6 +106,13 @@ struct Member {
   std::vector<std::string> client_urls;
   bool learner = false;
   friend bool operator==(const Member&, const Member&) = default;
+};
+
+// The digest of all keys at a revision: events/state.h.
+struct State {
+  int64_t revision = 0;
+  uint64_t digest = 0;
+  friend bool operator==(const State&, const State&) = default;
 };
 
 // One object that a log or a manifest states. Fields that a kind does not have stay at their
@@ -202,6 +211,24 @@ struct Object {
   // kFull, kSegment: grows with each change of users, roles or whether auth is on. That of a
   // segment was asked for after its revisions.
   uint64_t rights = 0;
+  // kFull: its digests at those of its earlier revisions at which other snapshots and runs ended,
+  // ascending. They show without a download whether it continues their history.
+  std::vector<State> passed;
+  std::optional<SuspicionCause> cause;  // of `suspect`; see Cause()
+
+  // An empty `why` makes it trusted.
+  void SetSuspect(std::optional<SuspicionCause> because, std::string why) {
+    suspect = std::move(why);
+    cause = suspect.empty() ? std::nullopt : std::move(because);
+  }
+  SuspicionCause Cause() const {
+    return cause.has_value() && !suspect.empty() ? *cause : ParseSuspicion(suspect);
+  }
+  template <typename... Causes>
+  bool HasCause() const {
+    const SuspicionCause found = Cause();
+    return (std::holds_alternative<Causes>(found) || ...);
+  }
 
   bool IsBlock() const { return segments > 0; }
   // What the log that stated it called it: the same for ever.

@@ -1,6 +1,7 @@
 #include "catalog/plan.h"
 
 #include <algorithm>
+#include <utility>
 
 #include "base/check.h"
 #include "base/status.h"
@@ -176,7 +177,11 @@ void SetErrorBar(const View& view, Time time, RestorePoint* point) {
     if (view.times.Ignores(*segment)) continue;
     if (segment->last_revision <= point->revision || point->possibly <= point->revision) continue;
     const int64_t last = std::min(segment->last_revision, point->possibly);
-    if (!point->refine || last > point->refine->last) {
+    // A keeper that was catching up knows less of that time than one that was watching.
+    const auto rank = [&](const Object* one, int64_t until) {
+      return std::pair(one->first_seen.to <= time, until);
+    };
+    if (!point->refine || rank(segment, last) > rank(point->refine->segment, point->refine->last)) {
       point->refine = Piece{.segment = segment, .first = point->revision + 1, .last = last};
     }
   }

@@ -8,8 +8,34 @@
 #include <utility>
 
 #include "catalog/coverage.h"
+#include "catalog/timetable.h"
 
 namespace catalog {
+namespace {
+
+bool EndsContradict(const std::vector<const Object*>& segments) {
+  std::unordered_map<int64_t, uint64_t> states;
+  const auto differs = [&](int64_t revision, uint64_t state) {
+    return state != 0 && states.try_emplace(revision, state).first->second != state;
+  };
+  return std::ranges::any_of(segments, [&](const Object* segment) {
+    return differs(segment->first_revision - 1, segment->state_before) ||
+           differs(segment->last_revision, segment->state);
+  });
+}
+
+}  // namespace
+
+Time BeganAt(const Object& object) {
+  return object.kind == Kind::kFull ? SeenOf(object).to : object.first_seen.to;
+}
+
+int64_t Recording::Oldest() const { return IsSnapshot() ? RangeOf(front()).first : first; }
+Time Recording::BeganAt() const { return catalog::BeganAt(front()); }
+Time Recording::EndedAt() const { return SeenOf(back()).to; }
+bool Recording::WasWatching(Time time) const {
+  return front().run != 0 && BeganAt() <= time && time < EndedAt();
+}
 
 const Object& Recording::ObjectOf(int64_t revision) const {
   return **std::ranges::lower_bound(objects, revision, {}, &Object::last_revision);
@@ -36,6 +62,8 @@ std::vector<Recording> RecordingsOf(const Parts& parts) {
 
 uint64_t StateInCatalog(const Inventory& inventory, const Object& object, int64_t revision) {
   if (revision == object.last_revision) return object.state;
+  const auto passed = std::ranges::find(object.passed, revision, &State::revision);
+  if (passed != object.passed.end()) return passed->digest;
   if (object.kind != Kind::kSegment || object.run == 0) return 0;
   if (revision == object.first_revision - 1) return object.state_before;
   return inventory.Witnessed(object.run, revision);
@@ -50,23 +78,6 @@ int64_t NewestProven(const Parts& parts, int64_t revision) {
   return std::min(newest, revision);
 }
 
-std::optional<int64_t> NewestContested(const Parts& parts) {
-  std::unordered_map<int64_t, uint64_t> states;
-  std::optional<int64_t> newest;
-  const auto add = [&](int64_t revision, uint64_t state) {
-    if (state != 0 && states.try_emplace(revision, state).first->second != state)
-      newest = std::max(newest.value_or(0), revision);
-  };
-  for (const Object* snapshot : parts.fulls) {
-    if (snapshot->suspect.empty()) add(snapshot->last_revision, snapshot->state);
-  }
-  for (const Object* segment : parts.segments) {
-    add(segment->first_revision - 1, segment->state_before);
-    add(segment->last_revision, segment->state);
-  }
-  return newest;
-}
-
 std::set<std::string> RedundantLosses(const Inventory& inventory) {
   std::map<Timeline, std::vector<const Object*>> lost;
   for (const Object& o : inventory.objects) {
@@ -79,7 +90,7 @@ std::set<std::string> RedundantLosses(const Inventory& inventory) {
     std::erase_if(parts.segments, [](const Object* segment) { return AwaitsProof(*segment); });
     const std::vector<Range> archived = Archived(parts.segments);
     parts.segments.insert(parts.segments.end(), segments.begin(), segments.end());
-    if (NewestContested(parts).has_value()) continue;
+    if (EndsContradict(parts.segments)) continue;
     for (const Object* segment : segments) {
       if (Covers(archived, {segment->first_revision, segment->last_revision}))
         names.insert(segment->name);

@@ -4,7 +4,6 @@
 #pragma once
 
 #include <cstdint>
-#include <optional>
 #include <set>
 #include <string>
 #include <vector>
@@ -26,15 +25,24 @@ struct Recording {
   const Object& back() const { return *objects.back(); }
   bool IsSnapshot() const { return front().kind == Kind::kFull; }
   bool Spans(int64_t revision) const { return first <= revision && revision <= last; }
-  // Requires Spans(revision).
+  // A snapshot also holds the revisions since its compaction, but only its db has their digests.
+  int64_t Oldest() const;
+  bool Holds(int64_t revision) const { return Oldest() <= revision && revision <= last; }
+  Time BeganAt() const;
+  Time EndedAt() const;
+  bool WasWatching(Time time) const;
+  // Requires Holds(revision).
   const Object& ObjectOf(int64_t revision) const;
 };
+
+// When the first revision of a segment had come, or a snapshot was taken.
+Time BeganAt(const Object& object);
 
 // The snapshots by their revisions, and then the runs by their first ones.
 std::vector<Recording> RecordingsOf(const Parts& parts);
 
 // The digest that the catalog has of a revision of the object, or of the one before a segment.
-// 0: it is inside the segment, or was never recorded.
+// 0: it is inside the object, or was never recorded.
 uint64_t StateInCatalog(const Inventory& inventory, const Object& object, int64_t revision);
 
 inline bool StatesDiffer(uint64_t a, uint64_t b) { return a != 0 && b != 0 && a != b; }
@@ -44,9 +52,6 @@ inline bool AwaitsProof(const Object& segment) { return segment.run != 0 && segm
 
 // The newest revision up to `revision` that awaits no proof; 0: none.
 int64_t NewestProven(const Parts& parts, int64_t revision);
-
-// The newest revision of which the catalog itself has two digests.
-std::optional<int64_t> NewestContested(const Parts& parts);
 
 // The names of the segments without an intact copy whose revisions other segments have, as far as
 // the catalog shows of the same history. No restore point is lost with them.

@@ -17,6 +17,7 @@
 #include "catalog/calendar.h"
 #include "catalog/coverage.h"
 #include "catalog/dates.h"
+#include "catalog/histories.h"
 #include "catalog/plan.h"
 #include "catalog/recordings.h"
 #include "catalog/rollup.h"
@@ -36,10 +37,27 @@ struct Branch {
   Timeline timeline;
   Parts parts;
   std::vector<Range> archived;
-  std::vector<Range> verified;      // by segments that were read back
-  std::optional<int64_t> since;     // the window's first revision; none: no window here
-  std::vector<Range> must_restore;  // what the window promises
+  std::vector<Range> verified;          // by segments that were read back, and have digests
+  std::optional<int64_t> since;         // the window's first revision; none: no window here
+  std::vector<Range> must_restore;      // what the window promises
+  bool mixed = false;                   // it may have two histories
+  std::vector<const Object*> disputes;  // that explain why its digests may differ
 };
+
+// A keeper reads the digests that the catalog lacks before it prunes, and ends a timeline that has
+// two histories. So only an ended one needs the benefit of the doubt.
+void JudgeHistories(const Inventory& inventory, bool living, Branch* branch) {
+  const Histories histories(inventory, branch->timeline);
+  for (const auto* meetings : {&histories.forks(), &histories.open()}) {
+    for (const Meeting& meeting : *meetings) {
+      if (const Object* dispute = histories.DisputeOf(meeting)) {
+        branch->disputes.push_back(dispute);
+      } else if (!living || meetings == &histories.forks()) {
+        branch->mixed = true;
+      }
+    }
+  }
+}
 
 class Retainer {
  public:
@@ -104,9 +122,10 @@ Retainer::Retainer(Time now, const Inventory& inventory, const RetentionPolicy& 
     branch.archived = Archived(branch.parts.segments);
     std::vector<const Object*> reread;
     for (const Object* segment : branch.parts.segments) {
-      if (segment->reread) reread.push_back(segment);
+      if (segment->reread && !AwaitsProof(*segment)) reread.push_back(segment);
     }
     branch.verified = Archived(reread);
+    JudgeHistories(inventory, timeline == timelines.back(), &branch);
     branches_.push_back(std::move(branch));
   }
   for (Branch& branch : branches_) MeasureWindow(&branch, &branch == &branches_.back());
@@ -168,13 +187,14 @@ void Retainer::KeepWindow(const Branch& branch) {
   }
 }
 
-// Revision numbers do not tell which snapshot stands in for which, so none goes while the window
-// has two histories.
+// Revision numbers do not tell which backup stands in for which, so the timeline leaves the window
+// as a whole.
 void Retainer::KeepBothHistories(const Branch& branch) {
-  const std::optional<int64_t> contested = NewestContested(branch.parts);
-  if (!branch.since || !contested || *contested < *branch.since) return;
-  for (const Object* full : branch.parts.fulls) {
-    if (full->last_revision >= *branch.since) Keep(full, "the recovery window has two histories");
+  if (!branch.since) return;
+  for (const Object* dispute : branch.disputes) Keep(dispute, "shows that members disagreed");
+  if (!branch.mixed) return;
+  for (const auto* objects : {&branch.parts.fulls, &branch.parts.segments}) {
+    for (const Object* object : *objects) Keep(object, "its timeline may have two histories");
   }
 }
 

@@ -10,7 +10,8 @@
 // each host the bundles that go with all this (bundles.h); (9) for a week, the newest full of a
 // store that lacks another keeper's newer one. Within the window snapshots are thinned to one every
 // `thin_every` where segments that were read back, or other snapshots, hold the same revisions.
-// A snapshot that may be wrong is not thinned, and replaces no other.
+// A snapshot that may be wrong is not thinned, and replaces no other. A timeline that may have two
+// histories (histories.h) stays whole while any of it is in the window.
 //
 // The window is counted back from the newest backup, not from `now`, by the dates of dates.h:
 // neither a wrong clock nor a keeper that stood still for a month makes the days before it old.

@@ -1,7 +1,9 @@
 #include "catalog/suspicion_cause.h"
 
 #include <algorithm>
+#include <array>
 #include <charconv>
+#include <utility>
 
 namespace catalog {
 namespace {
@@ -27,12 +29,38 @@ cause::Dispute DisputeWithSnapshot(std::string_view stored, std::string_view nam
                                    int64_t revision) {
   const std::string_view members =
       stored.substr(std::min(stored.find(" (members "), stored.size()));
-  return {.with_snapshot = name,
+  return {.with_snapshot = std::string(name),
           .with_member = NumberIn<uint64_t>(WordAfter(members, " and "), 16),
           .revision = revision};
 }
 
+using NamedCauses = std::array<std::pair<std::string_view, SuspicionCause>, 7>;
+const NamedCauses& AllCauses() {
+  static const NamedCauses all = {{{"break", cause::Break{}},
+                                   {"keys lost", cause::KeysLost{}},
+                                   {"salvage", cause::Salvage{}},
+                                   {"dispute", cause::Dispute{}},
+                                   {"corrupt source", cause::CorruptSource{}},
+                                   {"distrusted", cause::Distrusted{}},
+                                   {"follows", cause::Follows{}}}};
+  return all;
+}
+
 }  // namespace
+
+std::string_view CauseName(const SuspicionCause& cause) {
+  for (const auto& [name, one] : AllCauses()) {
+    if (one.index() == cause.index()) return name;
+  }
+  return "unknown";
+}
+
+SuspicionCause CauseNamed(std::string_view name) {
+  for (const auto& [known, cause] : AllCauses()) {
+    if (known == name) return cause;
+  }
+  return cause::Unknown{};
+}
 
 SuspicionCause ParseSuspicion(std::string_view stored) {
   if (stored.empty()) return cause::None{};

@@ -1,8 +1,10 @@
-// Why a snapshot is suspect, as a type. The stores keep `Object::suspect` as a sentence, which is
-// part of their format; this is the only place that reads it. Pure functions, thread-safe.
+// Why a snapshot is suspect, as a type, so that no decision depends on the words of a message.
+// Stores of formats 1 and 2 have only the sentence; this is the only place that reads it. Pure
+// functions, thread-safe.
 #pragma once
 
 #include <cstdint>
+#include <string>
 #include <string_view>
 #include <variant>
 
@@ -25,9 +27,9 @@ struct Salvage {};
 // It differs from other data of the cluster. Which side is wrong is not known.
 struct Dispute {
   bool with_archive = false;
-  std::string_view with_snapshot;  // its name; empty for the archive or a member's HashKV
-  uint64_t with_member = 0;        // who sent that snapshot; 0: the same member, or unknown
-  int64_t revision = 0;            // the first that differs from that snapshot; 0: unknown
+  std::string with_snapshot;  // its name; empty for the archive or a member's HashKV
+  uint64_t with_member = 0;   // who sent that snapshot; 0: the same member, or unknown
+  int64_t revision = 0;       // the first that differs from that snapshot; 0: unknown
 };
 // The cluster itself has found that its source differs.
 struct CorruptSource {};
@@ -44,13 +46,10 @@ using SuspicionCause =
     std::variant<cause::None, cause::Break, cause::KeysLost, cause::Salvage, cause::Dispute,
                  cause::CorruptSource, cause::Distrusted, cause::Follows, cause::Unknown>;
 
-// The result may point into `stored`.
 SuspicionCause ParseSuspicion(std::string_view stored);
 
-template <typename... Causes>
-bool HasCause(std::string_view stored) {
-  const SuspicionCause parsed = ParseSuspicion(stored);
-  return (std::holds_alternative<Causes>(parsed) || ...);
-}
+// As format 3 stores it, without the fields of a dispute. A name of a later release is Unknown.
+std::string_view CauseName(const SuspicionCause& cause);
+SuspicionCause CauseNamed(std::string_view name);
 
 }  // namespace catalog

@@ -6,21 +6,27 @@
 namespace catalog {
 namespace {
 
+template <typename Cause>
+bool IsParsedAs(std::string_view stored) {
+  return std::holds_alternative<Cause>(ParseSuspicion(stored));
+}
+
 TEST(ParseSuspicion, KnowsEachStoredCause) {
-  EXPECT_TRUE(HasCause<cause::None>(""));
+  EXPECT_TRUE(IsParsedAs<cause::None>(""));
+  EXPECT_TRUE(IsParsedAs<cause::Break>(
+      "the cluster's history broke, and not by a restore of engram-keeper: "
+      "the revision fell from 9 to 2"));
   EXPECT_TRUE(
-      HasCause<cause::Break>("the cluster's history broke, and not by a restore of engram-keeper: "
-                             "the revision fell from 9 to 2"));
-  EXPECT_TRUE(
-      HasCause<cause::KeysLost>("in all: 61 keys of 120 are gone; a/: all 60 keys are gone"));
-  EXPECT_TRUE(HasCause<cause::KeysLost>("revision 1 is not what x/: all 60 keys are gone"));
-  EXPECT_TRUE(HasCause<cause::CorruptSource>("the member that sent it has a CORRUPT alarm"));
-  EXPECT_TRUE(HasCause<cause::Salvage>(
+      IsParsedAs<cause::KeysLost>("in all: 61 keys of 120 are gone; a/: all 60 keys are gone"));
+  EXPECT_TRUE(IsParsedAs<cause::KeysLost>("revision 1 is not what x/: all 60 keys are gone"));
+  EXPECT_TRUE(IsParsedAs<cause::CorruptSource>("the member that sent it has a CORRUPT alarm"));
+  EXPECT_TRUE(IsParsedAs<cause::Salvage>(
       "the member's db was salvaged, which drops the keys of damaged pages"));
-  EXPECT_TRUE(HasCause<cause::Follows>("it follows a suspect snapshot: a/: all 60 keys are gone"));
-  EXPECT_TRUE(HasCause<cause::Distrusted>(
+  EXPECT_TRUE(
+      IsParsedAs<cause::Follows>("it follows a suspect snapshot: a/: all 60 keys are gone"));
+  EXPECT_TRUE(IsParsedAs<cause::Distrusted>(
       "not trusted, because members disagreed: revision 7 is not what the archive has"));
-  EXPECT_TRUE(HasCause<cause::Unknown>("revision 7 looks odd"));
+  EXPECT_TRUE(IsParsedAs<cause::Unknown>("revision 7 looks odd"));
 }
 
 TEST(ParseSuspicion, FindsTheOtherSideOfADispute) {

@@ -36,6 +36,12 @@ class LiveRows {
   StateDigest DigestAt(int64_t revision) const;
   size_t size() const { return size_; }
   size_t memory_bytes() const;
+  template <typename Visit>
+  void ForEach(Visit visit) const {
+    for (const std::vector<Change>& bucket : buckets_) {
+      for (const Change& row : bucket) visit(row);
+    }
+  }
 
  private:
   // Sorted vectors that grow in small steps: a hash table would take up to twice the room, and

@@ -76,6 +76,21 @@ catalog::Member ReadMember(Fields& in) {
           .learner = in.Flag("learner", false)};
 }
 
+std::optional<catalog::SuspicionCause> ReadCause(Fields& in) {
+  std::optional<catalog::SuspicionCause> cause;
+  if (!in.Has("cause")) return cause;
+  in.Object("cause", [&](Fields& f) {
+    cause = catalog::CauseNamed(f.View("kind"));
+    if (auto* dispute = std::get_if<catalog::cause::Dispute>(&*cause)) {
+      *dispute = {.with_archive = f.Flag("archive", false),
+                  .with_snapshot = f.Text("snapshot", false),
+                  .with_member = f.Id("member_id", false),
+                  .revision = f.Revision("revision", false)};
+    }
+  });
+  return cause;
+}
+
 }  // namespace
 
 catalog::Object ReadObject(Fields& in, bool with_parts) {
@@ -112,6 +127,9 @@ catalog::Object ReadObject(Fields& in, bool with_parts) {
   o.run = in.Id("run", false);
   o.state_before = in.Id("state_before", false);
   o.state = in.Id("state", false);
+  in.Objects("passed", [&](Fields& f) {
+    o.passed.push_back({.revision = f.Revision("revision"), .digest = f.Id("state")});
+  });
   o.rights = in.Count("rights", false);
   o.raft_index = in.Count("raft_index", false);
   o.quota_bytes = in.Count("quota_bytes", false);
@@ -135,7 +153,7 @@ catalog::Object ReadObject(Fields& in, bool with_parts) {
   o.renew_by_seconds = in.Count("renew_by_seconds", false);
   o.programs = in.SetOfTexts("programs", false);
   o.tested = in.SetOfTexts("tested", false);
-  o.suspect = in.Text("suspect", false);
+  o.SetSuspect(ReadCause(in), in.Text("suspect", false));
   o.note = in.Text("note", false);
   in.Objects("proofs", [&](Fields& f) { o.proofs.push_back(ReadProof(f)); });
   in.Objects("members", [&](Fields& f) { o.members.push_back(ReadMember(f)); });
@@ -228,7 +246,8 @@ absl::StatusOr<Fact> ReadFact(std::string_view kind, Fields& in) {
     in.Object("proof", [&](Fields& f) { proven.proof = ReadProof(f); });
     return proven;
   }
-  if (kind == "suspected") return Suspected{.name = in.Text("name"), .why = in.Text("why")};
+  if (kind == "suspected")
+    return Suspected{.name = in.Text("name"), .why = in.Text("why"), .cause = ReadCause(in)};
   if (kind == "pinned") return Pinned{.name = in.Text("name"), .pinned = in.Flag("pinned")};
   if (kind == "annotated") return Annotated{.name = in.Text("name"), .note = in.Text("note")};
   if (kind == "pruned") return Pruned{.name = in.Text("name"), .why = in.Text("why")};

@@ -42,6 +42,18 @@ void PutHex(json& out, const char* name, uint64_t value) {
   if (value != 0) out[name] = fmt::format("{:016x}", value);
 }
 
+void PutCause(json& out, const std::optional<catalog::SuspicionCause>& cause) {
+  if (!cause.has_value()) return;
+  json& fields = out["cause"];
+  fields["kind"] = std::string(catalog::CauseName(*cause));
+  if (const auto* dispute = std::get_if<catalog::cause::Dispute>(&*cause)) {
+    Put(fields, "archive", dispute->with_archive);
+    Put(fields, "snapshot", dispute->with_snapshot);
+    PutHex(fields, "member_id", dispute->with_member);
+    Put(fields, "revision", dispute->revision);
+  }
+}
+
 }  // namespace
 
 json ObjectJson(const catalog::Object& o) {
@@ -63,6 +75,10 @@ json ObjectJson(const catalog::Object& o) {
   PutHex(out, "run", o.run);
   PutHex(out, "state_before", o.state_before);
   PutHex(out, "state", o.state);
+  for (const catalog::State& state : o.passed) {
+    out["passed"].push_back(
+        {{"revision", state.revision}, {"state", fmt::format("{:016x}", state.digest)}});
+  }
   Put(out, "rights", o.rights);
   Put(out, "raft_index", o.raft_index);
   Put(out, "quota_bytes", o.quota_bytes);
@@ -87,6 +103,7 @@ json ObjectJson(const catalog::Object& o) {
   Put(out, "programs", o.programs);
   Put(out, "tested", o.tested);
   Put(out, "suspect", o.suspect);
+  if (!o.suspect.empty()) PutCause(out, o.cause);
   Put(out, "note", o.note);
   if (!o.proofs.empty()) {
     json proofs = json::array();
@@ -177,7 +194,9 @@ struct FactWriter {
     return {"proven", {{"name", f.name}, {"proof", ProofJson(f.proof)}}};
   }
   std::pair<const char*, json> operator()(const Suspected& f) const {
-    return {"suspected", {{"name", f.name}, {"why", f.why}}};
+    json out = {{"name", f.name}, {"why", f.why}};
+    if (!f.why.empty()) PutCause(out, f.cause);
+    return {"suspected", std::move(out)};
   }
   std::pair<const char*, json> operator()(const Pinned& f) const {
     return {"pinned", {{"name", f.name}, {"pinned", f.pinned}}};

@@ -299,7 +299,7 @@ struct FactApplier {
   }
   absl::Status operator()(const Suspected& f) const {
     return Decide(f.name, Matter::kSuspicion, !f.why.empty(),
-                  [&](catalog::Object& o) { o.suspect = f.why; });
+                  [&](catalog::Object& o) { o.SetSuspect(f.cause, f.why); });
   }
   absl::Status operator()(const Pinned& f) const {
     return Decide(f.name, Matter::kPin, f.pinned, [&](catalog::Object& o) { o.pinned = f.pinned; });
@@ -458,8 +458,9 @@ void InventoryBuilder::JudgeBlindStart(const catalog::Timeline& timeline) {
     if (not_earlier.contains(earlier.timeline)) continue;
     if (outlived.contains(earlier.timeline.Name())) continue;
     if (BreaksWith(*first, earlier, inventory_.StartOf(earlier.timeline))) {
-      first->suspect = "it does not continue timeline " + earlier.timeline.Name() +
-                       ", which its keeper could not read";
+      first->SetSuspect(catalog::cause::Break{}, "it does not continue timeline " +
+                                                     earlier.timeline.Name() +
+                                                     ", which its keeper could not read");
       return;
     }
   }

@@ -27,7 +27,7 @@ bool IsDecision(const Record& record) {
   if (const auto* note = std::get_if<Annotated>(&fact)) return !GenerationOf(note->name);
   return std::holds_alternative<Pinned>(fact) || std::holds_alternative<Suspected>(fact) ||
          std::holds_alternative<Damaged>(fact) || std::holds_alternative<Healed>(fact) ||
-         std::holds_alternative<HoleFound>(fact);
+         std::holds_alternative<HoleFound>(fact) || std::holds_alternative<Witnessed>(fact);
 }
 
 std::set<std::string> StoresIn(const Fact& fact) {

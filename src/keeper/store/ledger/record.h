@@ -77,6 +77,7 @@ struct Proven {
 };
 struct Suspected {
   std::string name, why;  // empty: no longer
+  std::optional<catalog::SuspicionCause> cause = std::nullopt;
 };
 struct Pinned {
   std::string name;

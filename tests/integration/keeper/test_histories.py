@@ -1,0 +1,209 @@
+"""Two histories: each is found wherever the backups have it, a person is asked, and no reader mixes them."""
+import json
+import shutil
+
+import pytest
+from harness.db_file import without_checksums
+from rig import DAMAGED, OK, UNPROVEN, wait_for
+from test_compacted_position import SERVERS, rig_of
+from test_membership import share_store
+from test_reverts import now, offered, put_back, save_copy, state_in
+from test_storage import Proxy, block, unblock
+
+
+def put_keys(r, side, count):
+    client = r.member.client()
+    return [client.put(f"/{side}/{i}", "v") for i in range(count)][-1]
+
+
+def keys(side, count):
+    return {"/common", *(f"/{side}/{i}" for i in range(count))}
+
+
+def revert(r):
+    put_back(r, "image")
+    for _ in range(30):
+        r.member.client().grant(600)  # raises the raft index, as any traffic does
+
+
+def archive_and_hide(r):
+    """The first keeper archives 6 writes that stay in its spool, and the member is reverted. Returns a second keeper, and the last common revision."""
+    second = r.another_keeper("second")
+    share_store(r.keeper, second)
+    common = r.client.put("/common", "v")
+    save_copy(r, "image")
+    r.keeper.start().archived(common)
+    block(r.keeper.store())
+    lost = put_keys(r, "lost", 6)
+    wait_for("the segments", lambda: r.keeper.metric("archived_revision") == lost)
+    r.keeper.kill()
+    unblock(r.keeper.store())
+    revert(r)
+    return second, common
+
+
+def deliver_spool(r):
+    """The first keeper uploads its spool, sees no cluster, and is gone."""
+    r.member.kill()
+    r.keeper.start(wait=False)
+    wait_for("its segments", lambda: not list((r.keeper.state_dir / "clusters").rglob("*.seg")))
+    r.keeper.stop()
+    r.member.start()
+
+
+def choices(keeper, at):
+    return sorted((set(state_in(keeper.plain(*command))) for command in offered(keeper.fails(UNPROVEN, "export", "--at", str(at)))), key=sorted)
+
+
+def test_a_history_that_only_snapshots_have_is_offered_until_a_person_has_chosen(new_rig):
+    r = new_rig("engram")
+    second, common = archive_and_hide(r)
+    put_keys(r, "kept", 8)
+    second.ok("backup")
+    r.member.client().compact(put_keys(r, "kept", 9))
+    second.ok("backup")
+    deliver_spool(r)
+    [mixed] = second.windows()
+
+    assert choices(second, common + 3) == [keys("kept", 3), keys("lost", 3)]
+    latest = choices(second, "latest")
+    assert keys("kept", 9) in latest and keys("lost", 6) in latest
+    second.ok("drill", "run")
+    second.configure(cluster_more="retention: {window: none, hourly: 1, daily: 0, weekly: 0, monthly: 0, keep_proven: 1}")
+    second.run("prune", "--shorten", "--yes")
+    assert choices(second, common + 3) == [keys("kept", 3), keys("lost", 3)]
+
+    assert "has two histories" in second.fails(UNPROVEN, "backup").err
+    assert second.living()["timeline"] != mixed["timeline"] and second.json("status")[0]["suspect"]
+    second.ok("accept")
+    assert set(state_in(second.ok("export"))) == keys("kept", 9)
+
+
+def test_a_running_keeper_ends_a_timeline_that_gets_a_second_history(new_rig):
+    r = new_rig("engram")
+    second, common = archive_and_hide(r)
+    second.start().archived(put_keys(r, "kept", 8))
+    second.archived(put_keys(r, "kept", 9))
+    r.member.client().compact(put_keys(r, "kept", 10))
+    second.ok("backup")
+    second.stop()
+    deliver_spool(r)
+    mixed = second.living()["timeline"]
+    second.start(wait=False)
+    wait_for("the alarm", lambda: second.json("status")[0]["suspect"] and second.living()["windows"] and second.living()["timeline"] != mixed, seconds=90)
+    changes = second.ok("changes", "--since", str(common), "--all", "--timeline", mixed)
+    assert "/kept/" in changes.out and "/lost/" not in changes.out and "more than one history" in changes.err, changes
+
+
+def test_every_reader_fails_where_the_plan_can_only_join_two_histories(new_rig):
+    r = new_rig("engram")
+    second, common = archive_and_hide(r)
+    second.start()
+    began = now()
+    second.archived(put_keys(r, "kept", 6))
+    newest = str(r.member.client().put("/kept/last", "v"))
+    second.archived(int(newest))
+    second.stop()
+    deliver_spool(r)
+    for one in second.json("list", "--all"):
+        if one["kind"] == "segment" and one["last_revision"] <= common + 6 and one["last_seen"] > began[:23]:
+            (second.store() / one["name"]).unlink()
+    target = r.folder / "mixed"
+    for command in (["export", "--at", newest], ["get", "/common", "--at", newest], ["diff", str(common), newest], ["sandbox", "--at", newest],
+                    ["restore", "--to", newest, "--data-dir", str(target)], ["drill", "run", "--to", newest]):
+        run = second.run(*command)
+        assert run.code in (DAMAGED, UNPROVEN) and "/lost/" not in run.out, str(run)
+    assert not target.exists()
+    assert not second.restore(newest, "mixed", "--unproven")[1]["proven"]
+
+
+@pytest.mark.parametrize("segment", [0.2, 0], ids=["archive", "snapshots only"])
+@pytest.mark.parametrize("reverted", [True, False], ids=["reverted", "only compacted"])
+@pytest.mark.parametrize("server", SERVERS)
+def test_a_revert_is_found_across_a_compaction(new_rig, server, segment, reverted):
+    r = rig_of(new_rig, server, segment=segment)
+    r.client.put("/common", "v")
+    save_copy(r, "image")
+    if segment:
+        r.keeper.start().archived(put_keys(r, "lost", 6))
+        r.keeper.stop()
+    else:
+        put_keys(r, "lost", 6)
+        r.keeper.ok("backup")
+    if reverted:
+        revert(r)
+    r.member.client().compact(put_keys(r, "kept", 12))
+    run = r.keeper.run("backup")
+    assert (run.code, len(r.keeper.windows())) == ((UNPROVEN, 2) if reverted else (OK, 1)), run
+
+
+def spoil(node):
+    node.stop()
+    node.db.write_bytes(without_checksums(node.db.read_bytes().replace(b"the right value", b"the wrong value")))
+    node.start()
+
+
+def test_one_endpoint_without_an_archive_shows_a_wrong_value_across_a_compaction(kept_etcd):
+    cluster, keeper = kept_etcd(3, segment=0)
+    leader, wrong = cluster.nodes[:2]
+    keeper.configure(endpoints=[wrong.url])
+    leader.put("/a", "the right value")
+    assert wrong.get("/a")["kvs"]
+    keeper.ok("backup")
+    spoil(wrong)
+    leader.put("/b", "1")
+    wrong.ok("/v3/kv/compaction", {"revision": "3", "physical": True})
+    assert "is not what" in keeper.fails(UNPROVEN, "backup").err
+    assert len(keeper.windows()) == 1
+
+
+def test_a_member_that_is_repaired_after_a_dispute_breaks_no_history(kept_etcd):
+    cluster, keeper = kept_etcd(3)
+    leader, wrong = cluster.nodes[:2]
+    keeper.configure(endpoints=[wrong.url])
+    leader.put("/a", "the right value")
+    assert wrong.get("/a")["kvs"]
+    keeper.start().archived(int(leader.put("/b", "1")["header"]["revision"]))
+    keeper.stop()  # or it would go on with another voter
+    spoil(wrong)
+    keeper.start(wait=False)
+    wait_for("the dispute", lambda: keeper.json("status")[0]["suspect"])
+    keeper.archived(int(leader.put("/b", "2")["header"]["revision"]))
+    keeper.stop()
+    wrong.stop()
+    wrong.db.write_bytes(wrong.db.read_bytes().replace(b"the wrong value", b"the right value"))
+    wrong.start()
+    keeper.start(wait=False)
+    keeper.archived(int(leader.put("/b", "3")["header"]["revision"]))
+    assert len(keeper.windows()) == 1 and "a new timeline begins" not in keeper.log()
+
+
+def test_a_witness_outlasts_its_log(new_rig, cleanup):
+    r = new_rig("engram")
+    for i in range(130):  # two pages of a second or more
+        r.client.put(f"/large/{i}", "v" * 1200)
+    r.keeper.ok("backup")
+    link = Proxy(r.member.client_port, rate=64 << 10)
+    cleanup.callback(link.close)
+    r.keeper.configure(endpoints=[f"http://127.0.0.1:{link.port}"])
+    r.client.put("/small", "v")
+    r.keeper.start(wait=False)
+    wait_for("a witness", lambda: any(b'"witness"' in path.read_bytes() for path in r.keeper.objects(kind="log") if path.exists()), seconds=60)
+    r.keeper.stop()
+    first = min((json.loads(path.read_text().split("\n")[0])["object"] for path in r.keeper.store().rglob("*.seg.manifest")), key=lambda o: o["first_revision"])
+    assert "state" not in first
+    for log in list(r.keeper.store().rglob("log")):
+        shutil.rmtree(log)
+    shutil.rmtree(r.keeper.state_dir)
+    assert r.keeper.restore(first["last_revision"], "restored")[1]["proven"]
+
+
+def test_a_lease_whose_time_to_live_is_not_known_comes_back_for_a_minute(new_rig):
+    r = new_rig("engram")
+    r.keeper.ok("backup")
+    lease = r.client.grant(10)
+    revision = r.client.put("/lock", "held", lease)
+    r.client.call("/v3/lease/revoke", {"ID": str(lease)})
+    r.keeper.ok("backup")
+    restored = r.on(r.keeper.restore(revision, "restored")[0]).client()
+    assert restored.call("/v3/lease/timetolive", {"ID": str(lease)})["grantedTTL"] == "60"
