@@ -23,6 +23,7 @@
 #include "events/state.h"
 #include "ledger/copies.h"
 #include "mvcc/key_value.h"
+#include "restore/joins.h"
 #include "restore/states.h"
 #include "snapshot/records.h"
 #include "text/format.h"
@@ -126,11 +127,22 @@ class Builder {
     return Compare(*db->BeginRead(), full.last_revision, full.state);
   }
 
+  absl::Status CheckJoins(const bolt::ReadTx& built) {
+    ASSIGN_OR_RETURN(const int64_t differs, FirstContradiction(built, fetcher_, materials_.joins));
+    if (differs == 0) return absl::OkStatus();
+    mismatch_ = true;
+    return kUnproven.On(base::MakeStatus(
+        absl::StatusCode::kDataLoss,
+        "proof failed: two keepers have archived another revision {}, so the timeline has two "
+        "histories, or a member had a wrong value",
+        differs));
+  }
+
   absl::Status CheckState(const bolt::ReadTx& built) {
     const uint64_t last_run = materials_.segments.empty() ? 0 : materials_.segments.back().run;
     if (recorded_ == 0 && materials_.revision == materials_.base.last_revision)
       recorded_ = materials_.base.state;
-    if (recorded_ == 0 && last_run == 0) return absl::OkStatus();
+    if (recorded_ == 0 && last_run == 0) return CheckJoins(built);
     if (recorded_ == 0) {
       return kUnproven.On(base::MakeStatus(
           absl::StatusCode::kFailedPrecondition,
@@ -474,6 +486,7 @@ Materials MaterialsOf(const catalog::Inventory& inventory, const catalog::Restor
     if (piece.last < std::min(piece.segment->last_revision, point.revision))
       materials.cut_at[piece.segment->name] = piece.last;
   }
+  materials.joins = SegmentsAtJoins(inventory, point);
   if (materials.expected.state == 0 && !point.segments.empty()) {
     materials.expected.state =
         catalog::StateInCatalog(inventory, materials.segments.back(), point.revision);

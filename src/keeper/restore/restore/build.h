@@ -31,6 +31,7 @@ struct Materials {
   catalog::Expected expected;
   // By name, the last revision taken of segments that go on with another history.
   std::map<std::string, int64_t> cut_at;
+  std::vector<catalog::Object> joins;  // what the db is compared with if it has no digest: joins.h
 };
 
 // With the default for leases.

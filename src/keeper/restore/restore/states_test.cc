@@ -162,6 +162,16 @@ TEST_F(HistoriesTest, OldSegmentsRestoreAndOnlyTheirSnapshotIsChecked) {
   EXPECT_THAT(report.built.ProofText(), HasSubstr("only the snapshot was checked"));
 }
 
+TEST_F(HistoriesTest, OldSegmentsOfTwoKeepersAreComparedWhereTheyJoin) {
+  Add(0, "ab", 0, /*proven=*/false).writer = "one";
+  catalog::Object& other = Add(0, "axyz", 1, /*proven=*/false);
+  other.writer = "other";
+  EXPECT_THAT(Read(Planned(4)), testing::AnyOf("axyz", HasSubstr("proof failed")));
+  other.pruned = true;
+  Add(0, "abcd", 1, /*proven=*/false).writer = "other";
+  EXPECT_EQ(Read(Planned(4)), "abcd");
+}
+
 TEST_F(HistoriesTest, ASnapshotIsCheckedAlsoForRevisionsBelowItsOwn) {
   EXPECT_EQ(Read(Planned(-1)), "");
   ++inventory_.objects[0].state;
