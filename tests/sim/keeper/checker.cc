@@ -8,18 +8,16 @@
 
 #include "base/log.h"
 #include "base/status.h"
-#include "bolt/db.h"
 #include "catalog/breaks.h"
 #include "catalog/windows.h"
+#include "keys_in.h"
 #include "ledger/names.h"
-#include "mvcc/key_value.h"
 #include "ops/point.h"
 #include "ops/prune.h"
 #include "ops/restore.h"
 #include "ops/status.h"
 #include "ops/survey.h"
 #include "restore/build.h"
-#include "snapshot/records.h"
 
 namespace keeper_sim {
 namespace {
@@ -29,22 +27,6 @@ constexpr size_t kPointsAroundDamage = 5;
 
 std::string Text(const Point& point) {
   return fmt::format("revision {} of era {}", point.revision, point.era);
-}
-
-absl::StatusOr<Keys> KeysIn(repository::Environment env, const std::string& path) {
-  ASSIGN_OR_RETURN(const snapshot::OpenedDb opened,
-                   snapshot::OpenChecked(env.files, env.clock, path, {}));
-  Keys keys;
-  RETURN_IF_ERROR(
-      snapshot::ForEachRecord(*opened.tx, [&](const snapshot::KeyRecord& row) -> absl::Status {
-        keys.erase(std::string(row.user_key));
-        if (row.revision.tombstone || row.value.empty()) return absl::OkStatus();
-        ASSIGN_OR_RETURN(const mvcc::KeyValue kv, mvcc::DecodeKeyValue(row.value));
-        keys[std::string(kv.key)] = {std::string(kv.value), kv.create_revision, kv.mod_revision,
-                                     kv.version, kv.lease};
-        return absl::OkStatus();
-      }));
-  return keys;
 }
 
 void AddStoredNames(const catalog::Object& object, std::set<std::string>* names) {
@@ -138,7 +120,7 @@ void Checker::AddPoints(const catalog::Inventory& inventory, const catalog::Time
 }
 
 // Two keepers cannot avoid one name for two histories while no store has either. Each revision of
-// such a timeline must then restore to a state that one of them had.
+// such a timeline must then restore to a state that one of them had, or ask which.
 void Checker::AddSharedTimeline(const catalog::Timeline& timeline, const WritersByEra& eras) {
   ++probes_["timelines with two histories"];
   std::set<std::string> all;
@@ -157,11 +139,27 @@ void Checker::AddSharedTimeline(const catalog::Timeline& timeline, const Writers
   for (const auto& window : catalog::FindWindows(backups_->inventory(), timeline).windows) {
     for (int64_t revision = window.first_revision; revision <= window.last_revision; ++revision) {
       const absl::Status status = Restore(*backups_, timeline, revision).status();
-      if (status.ok() || AnyFlipped()) continue;
+      if (status.ok() || AnyFlipped() ||
+          (IsContested(timeline, revision) && ops::ExitOf(status) == ops::kUnproven))
+        continue;
       Fail(3, fmt::format("revision {} of timeline {} is called restorable, but: {}", revision,
                           timeline.Name(), base::Message(status)));
     }
   }
+}
+
+bool Checker::IsContested(const catalog::Timeline& timeline, int64_t revision) const {
+  const auto eras = writers_.find(timeline);
+  if (eras == writers_.end()) return false;
+  const Keys* first = nullptr;
+  for (const auto& [era, writers] : eras->second) {
+    const auto& revisions = world_.site.cluster.eras()[era].revisions;
+    const auto then = revisions.find(revision);
+    if (then == revisions.end()) continue;
+    if (first != nullptr && *first != then->second.keys) return true;
+    first = &then->second.keys;
+  }
+  return false;
 }
 
 // A revision that is dated too late makes a store look newer than it is, and a restore to a time
@@ -240,6 +238,7 @@ bool Checker::BaseBecameSuspect(const Point& point) const {
 void Checker::ExpectRestores(const Point& point) {
   const auto timeline = points_.find(point);
   if (!backups_.has_value() || timeline == points_.end()) return;
+  if (IsContested(timeline->second, point.revision)) return;  // AddSharedTimeline has tried it
   const absl::Status status = Restore(*backups_, timeline->second, point.revision).status();
   if (status.ok()) {
     restored_.insert(point);

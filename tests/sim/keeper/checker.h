@@ -89,6 +89,7 @@ class Checker {
   void AddPoints(const catalog::Inventory& inventory, const catalog::Timeline& timeline,
                  size_t era);
   void AddSharedTimeline(const catalog::Timeline& timeline, const WritersByEra& eras);
+  bool IsContested(const catalog::Timeline& timeline, int64_t revision) const;
   void CheckDates(const catalog::Inventory& inventory, const catalog::Timeline& timeline,
                   size_t era);
   void CheckSnapshots();

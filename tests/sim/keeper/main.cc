@@ -13,6 +13,7 @@
 #include <thread>
 
 #include "base/log.h"
+#include "reverts.h"
 #include "simulation.h"
 
 namespace keeper_sim {
@@ -42,7 +43,7 @@ void OnAbort(int) {
 
 Outcome RunNamed(uint64_t seed, const RunOptions& options) {
   *fmt::format_to(running_seed.data(), "aborted in seed {}\n", seed) = '\0';
-  return RunSeed(seed, options);
+  return options.reverts ? RunReverts(seed, options) : RunSeed(seed, options);
 }
 
 bool ParseFlags(const std::vector<std::string_view>& words, Flags* flags) {
@@ -72,6 +73,8 @@ bool ParseFlags(const std::vector<std::string_view>& words, Flags* flags) {
       flags->run.wide = true;
     } else if (flag == "--offsite") {
       flags->run.offsite = flags->run.wide = true;
+    } else if (flag == "--reverts") {
+      flags->run.reverts = true;
     } else if (flag == "--thorough") {
       flags->run.thorough = true;
     } else if (flag == "--twice") {
@@ -114,7 +117,8 @@ bool RunSeeds(const Flags& flags) {
 
   bool all_drawn = true;
   fmt::print("drawn:\n");
-  for (const std::string& name : FaultNames(flags.run.wide)) {
+  for (const std::string& name :
+       flags.run.reverts ? RevertStepNames() : FaultNames(flags.run.wide)) {
     fmt::print("{:9} {}\n", total.drawn[name], name);
     all_drawn = all_drawn && total.drawn[name] > 0;
   }
@@ -131,6 +135,7 @@ bool Catch(const PlantInfo& plant, const Flags& flags) {
   RunOptions clean = flags.run;
   clean.looking_for = &plant;
   clean.wide = clean.wide || plant.wide;
+  clean.reverts = plant.plant == Plant::kPlanByNumbers;
   RunOptions planted = clean;
   planted.plant = plant.plant;
   for (uint64_t seed = flags.first; seed < flags.first + kSeedsForPlant; ++seed) {
@@ -151,10 +156,11 @@ int Main(const std::vector<std::string_view>& words) {
   };
   if (!ParseFlags(words, &flags) ||
       (!flags.plant.empty() && std::ranges::none_of(kPlants, is_meant))) {
-    fmt::print(stderr,
-               "usage: keeper_sim [--seed FIRST] [--seeds COUNT | --all] [--jobs N] [--steps N]\n"
-               "                  [--wide | --offsite] [--thorough] [--twice] [--verbose] [--plant "
-               "NAME|all]\n");
+    fmt::print(
+        stderr,
+        "usage: keeper_sim [--seed FIRST] [--seeds COUNT | --all] [--jobs N] [--steps N]\n"
+        "                  [--wide | --offsite | --reverts] [--thorough] [--twice] [--verbose]\n"
+        "                  [--plant NAME|all]\n");
     return 2;
   }
   base::SetLogLevel(flags.run.verbose ? base::LogLevel::kDebug : base::LogLevel::kPanic);

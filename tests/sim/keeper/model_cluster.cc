@@ -196,16 +196,28 @@ void ModelCluster::Outgrow(const Replica& old) {
   while (committed_.revision <= old.revision) Write();
 }
 
+void ModelCluster::Boot(const Image& image) {
+  BeginEra(image.era, {}, image.replica.revision);
+  eras_.back() = image.era;
+  eras_.back().is_break = true;
+  committed_ = image.replica;
+  members_.fill({0, Condition::kAbsent});
+  for (const Listed& one : committed_.members) members_.at(one.host) = {.id = one.id};
+}
+
 void ModelCluster::Write() {
   if (!HasQuorum()) return;
+  base::SeededRandom repeated(pattern_ + static_cast<uint64_t>(committed_.revision));
+  base::Random& random = pattern_ != 0 && !random_.OneIn(4) ? repeated : random_;
   Changes changes;
-  const uint64_t first_key = random_.Below(kKeyCount);
-  for (uint64_t left = random_.OneIn(4) ? 2 : 1; left > 0; --left) {
-    const std::string key = fmt::format("/app/{}", (first_key + left) % kKeyCount);
-    const bool deletes = NewestKeys().contains(key) && random_.OneIn(5);
+  const uint64_t first_key = random.Below(kKeyCount);
+  for (uint64_t left = random.OneIn(4) ? 2 : 1; left > 0; --left) {
+    std::string key = fmt::format("/app/{}", (first_key + left) % kKeyCount);
+    if (pattern_ != 0 && key.back() == '0') key.insert(0, "\xfd");  // not text
+    const bool deletes = NewestKeys().contains(key) && random.OneIn(5);
     changes[key] = deletes ? std::nullopt : std::optional<int64_t>(0);
   }
-  Commit(changes);
+  Commit(changes, random);
 }
 
 void ModelCluster::ToggleExpiringKeys() {
@@ -229,7 +241,7 @@ std::string ModelCluster::encryption_key() const {
   return key.empty() ? "unused" : key;
 }
 
-void ModelCluster::Commit(const Changes& changes) {
+void ModelCluster::Commit(const Changes& changes, base::Random& random) {
   const int64_t revision = ++committed_.revision;
   ++committed_.raft_index;
   Keys keys = NewestKeys();
@@ -238,7 +250,8 @@ void ModelCluster::Commit(const Changes& changes) {
     Row row{revision, sub++, key};
     if (lease.has_value()) {
       Value& value = keys.try_emplace(key, Value{.create_revision = revision}).first->second;
-      value.bytes = fmt::format("{} {:x}", kValueMark, random_.Next());
+      value.bytes =
+          fmt::format("{} {:x}", kValueMark, pattern_ != 0 ? random.Below(2) : random.Next());
       if (key == kSecret)
         value.bytes.insert(0, fmt::format("{}key-{}-{}:", kEncrypted, era(), revision));
       value.mod_revision = revision;

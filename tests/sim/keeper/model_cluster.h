@@ -64,6 +64,12 @@ struct Era {
   std::map<int64_t, Revision> revisions;
 };
 
+// A copy of a cluster's disks.
+struct Image {
+  Era era;
+  Replica replica;
+};
+
 enum class Condition {
   kUp,
   kDown,
@@ -143,6 +149,17 @@ class ModelCluster {
   // Takes writes until its revision and its raft index are above those of an earlier era.
   void Outgrow(const Replica& old);
 
+  Image TakeImage() const { return {eras_.back(), committed_}; }
+  // Begins an era with the ids, the rows and the members of the image.
+  void Boot(const Image& image);
+  void SetRaftIndex(uint64_t index) { committed_.raft_index = index; }
+  // From now on, most writes depend only on `pattern` and the revision, and have one of two values.
+  // So histories part, and seem to meet again.
+  void RepeatWrites(uint64_t pattern) { pattern_ = pattern; }
+
+  // Unless none: a read of all keys gets two keys at a time, and fails after so many pages.
+  std::optional<uint64_t> pages_left;
+
   bool HasQuorum() const { return Leader().has_value(); }
   std::optional<size_t> Leader() const;
   const Member& member(size_t index) const { return members_.at(index); }
@@ -163,7 +180,8 @@ class ModelCluster {
 
  private:
   using Changes = std::map<std::string, std::optional<int64_t>>;  // a put's lease; none: a deletion
-  void Commit(const Changes& changes);
+  void Commit(const Changes& changes, base::Random& random);
+  void Commit(const Changes& changes) { Commit(changes, random_); }
   void ListMembers();
   ModelCluster& NewStranger(Era era, const Keys& keys, int64_t revision);
   void BeginEra(Era era, const Keys& keys, int64_t revision);
@@ -176,6 +194,7 @@ class ModelCluster {
   Replica committed_;
   std::array<Member, kMembers> members_;
   size_t first_candidate_ = 0;  // for leader
+  uint64_t pattern_ = 0;
   uint64_t snapshots_ = 0;
   std::map<std::string, ServedSnapshot> served_;
   bool had_wrong_value_ = false;

@@ -227,9 +227,15 @@ class ModelClient final : public client::Client {
     link_.Fill(response->mutable_header());
     if (request.count_only()) return absl::OkStatus();
 
+    int64_t limit = request.limit();
+    if (std::optional<uint64_t>& pages = link_.cluster().pages_left; pages.has_value()) {
+      if (*pages == 0) return absl::DeadlineExceededError("context deadline exceeded");
+      --*pages;
+      limit = std::min<int64_t>(limit, 2);
+    }
     for (const auto& [key, value] : link_.cluster().KeysAt(link_.member, revision)) {
       if (key < request.key()) continue;
-      response->set_more(response->kvs_size() == request.limit());
+      response->set_more(response->kvs_size() == limit);
       if (response->more()) break;
       Fill(key, value, response->add_kvs());
     }

@@ -27,6 +27,7 @@ enum class Plant {
   kLateStatusClock,       // `status` measures the RPO by a clock that is behind
   kGiveUpOnStore,         // a store that failed once is never tried again
   kKeepScratch,           // the downloaded snapshot is not removed
+  kPlanByNumbers,         // a reader goes by revision numbers alone, as release 0.3 does
 };
 
 struct PlantInfo {
@@ -37,7 +38,7 @@ struct PlantInfo {
   std::array<std::string_view, 2> favoured = {};
   bool wide = false;  // only the wide world shows it
 };
-inline constexpr std::array<PlantInfo, 14> kPlants = {{
+inline constexpr std::array<PlantInfo, 15> kPlants = {{
     {Plant::kTrustAcknowledgement,
      "trust-acknowledgement",
      1,
@@ -59,6 +60,7 @@ inline constexpr std::array<PlantInfo, 14> kPlants = {{
     {Plant::kLateStatusClock, "late-status-clock", 8},
     {Plant::kGiveUpOnStore, "give-up-on-store", 9, {"store: full"}},
     {Plant::kKeepScratch, "keep-scratch", 12},
+    {Plant::kPlanByNumbers, "plan-by-numbers", 15},
 }};
 
 std::unique_ptr<stores::Store> WithWriteCache(std::unique_ptr<stores::Store> store,

@@ -15,6 +15,7 @@ namespace keeper_sim {
 
 struct RunOptions {
   int steps = 24;
+  bool reverts = false;  // the world of reverts.h
   bool offsite = false;
   bool wide = false;      // see Shape
   bool thorough = false;  // see Checker

@@ -1,0 +1,346 @@
+#include "past_checker.h"
+
+#include <fmt/format.h>
+
+#include <algorithm>
+#include <iterator>
+#include <variant>
+
+#include "base/check.h"
+#include "base/log.h"
+#include "base/status.h"
+#include "catalog/breaks.h"
+#include "catalog/timetable.h"
+#include "catalog/windows.h"
+#include "events/state.h"
+#include "keys_in.h"
+#include "mvcc/key_value.h"
+#include "restore/build.h"
+
+namespace keeper_sim {
+namespace {
+
+constexpr char kPastDb[] = "/simulated-machine/past.db";
+
+// What a person copies from a refusal.
+uint64_t DigestOf(int64_t revision, const Keys& keys) {
+  events::LiveRows rows;
+  for (const auto& [key, value] : keys) {
+    std::string row;
+    mvcc::AppendKeyValue({.key = key,
+                          .create_revision = value.create_revision,
+                          .mod_revision = value.mod_revision,
+                          .version = value.version,
+                          .value = value.bytes,
+                          .lease = value.lease},
+                         &row);
+    rows.Put(key, row);
+  }
+  return rows.DigestAt(revision);
+}
+
+template <typename State>
+std::vector<State> WithRevision(const std::set<State>& states, int64_t revision) {
+  return {states.lower_bound({revision, 0}), states.lower_bound({revision + 1, 0})};
+}
+
+template <typename Range>
+const auto& DrawFrom(const Range& range, base::Random& random) {
+  return *std::next(range.begin(), static_cast<std::ptrdiff_t>(random.Below(range.size())));
+}
+
+// The reader of release 0.3: it plans by revision numbers, and restores what it has planned.
+absl::StatusOr<catalog::RestorePoint> PlanByNumbers(const catalog::Inventory& inventory,
+                                                    const catalog::Target& target,
+                                                    std::optional<catalog::Timeline> timeline) {
+  ASSIGN_OR_RETURN(const catalog::Found found, catalog::Find(inventory, target, timeline));
+  const auto* point = std::get_if<catalog::RestorePoint>(&found);
+  if (point == nullptr) return absl::NotFoundError("it is in a gap");
+  return *point;
+}
+
+}  // namespace
+
+void PastChecker::Fail(int guarantee, std::string text) {
+  if (!violation.has_value()) violation = {guarantee, std::move(text)};
+}
+
+PastChecker::State PastChecker::StateOf(int64_t revision, const Keys& keys) {
+  const auto index = static_cast<size_t>(std::ranges::find(states_, keys) - states_.begin());
+  if (index == states_.size()) states_.push_back(keys);
+  return {revision, index};
+}
+
+catalog::Time PastChecker::WallOf(const Era::Revision& revision) const {
+  return revision.at + world_.site.time.Wall() - world_.site.time.Monotonic();
+}
+
+bool PastChecker::WasReal(const State& state, catalog::Time by) {
+  return std::ranges::any_of(histories, [&](const History& history) {
+    const auto then = history.revisions().find(state.first);
+    return then != history.revisions().end() && WallOf(then->second) <= by &&
+           then->second.keys == states_[state.second];
+  });
+}
+
+const History& PastChecker::SenderOf(const catalog::Object& object) const {
+  const auto clone = std::ranges::find(histories, *object.writer, &History::writer);
+  if (clone != histories.end()) return *clone;
+  const auto own = std::ranges::find_if(histories, [&](const History& history) {
+    return history.writer.empty() && object.last_seen.to < history.ended;
+  });
+  CHECK(own != histories.end());
+  return *own;
+}
+
+PastChecker::Stored PastChecker::StoredOn(const catalog::Timeline& timeline) {
+  const catalog::Inventory& inventory = backups_->inventory();
+  const catalog::Parts parts = catalog::PartsOf(inventory, timeline);
+  Stored stored;
+  std::set<State> reached;
+  const auto record = [&](const History& history, int64_t revision) {
+    const State state = StateOf(history, revision);
+    stored.recorded.insert(state);
+    stored.ends[&history] = std::max(stored.ends[&history], state);
+    return state;
+  };
+  for (const catalog::Object* snapshot : parts.fulls) {
+    // It may be of a member that a keeper has found to disagree, which is no history.
+    if (catalog::IsDisputed(*snapshot) || catalog::IsDistrusted(*snapshot)) continue;
+    for (int64_t r = std::max<int64_t>(1, snapshot->compact_revision); r <= snapshot->last_revision;
+         ++r)
+      reached.insert(record(SenderOf(*snapshot), r));
+  }
+  std::multimap<State, State> steps;
+  for (const catalog::Object* segment : parts.segments) {
+    const History& history = SenderOf(*segment);
+    for (int64_t r = segment->first_revision - 1; r <= segment->last_revision; ++r) {
+      if (segment->state_before != 0 || inventory.Witnessed(segment->run, r) != 0 ||
+          (r == segment->last_revision && segment->state != 0)) {
+        record(history, r);
+      }
+      if (r < segment->last_revision) steps.emplace(StateOf(history, r), StateOf(history, r + 1));
+    }
+  }
+  for (const auto& [from, to] : steps) {
+    if (reached.contains(from)) reached.insert(to);
+  }
+  std::ranges::set_intersection(reached, stored.recorded,
+                                std::inserter(stored.restorable, stored.restorable.end()));
+  return stored;
+}
+
+bool PastChecker::Load() {
+  stored_.clear();
+  backups_.reset();
+  auto opened = ops::OpenBackups(world_.recovery.context(), ops::Purpose::kInspect);
+  if (!opened.ok()) return false;
+  backups_.emplace(*std::move(opened));
+  for (const catalog::Timeline& timeline : catalog::TimelinesOf(backups_->inventory()))
+    stored_[timeline] = StoredOn(timeline);
+  for (const catalog::Object& o : backups_->inventory().objects) {
+    if (o.pruned || (o.kind != catalog::Kind::kFull && o.kind != catalog::Kind::kSegment)) continue;
+    LOG_DEBUG("stored", {"name", o.name}, {"history", &SenderOf(o) - histories.data()},
+              {"first", o.first_revision}, {"last", o.last_revision}, {"run", o.run % 1000},
+              {"before", o.state_before % 1000}, {"state", o.state % 1000}, {"suspect", o.suspect});
+  }
+  return !stored_.empty();
+}
+
+PastChecker::Answer PastChecker::Read(const catalog::Target& target,
+                                      std::optional<catalog::Timeline> timeline, uint64_t digest) {
+  ops::Messages messages;
+  const ops::Context host = world_.recovery.context();
+  const ops::Context context{host.env, host.config, host.cluster, messages, host.trust_any_signer};
+  Answer answer;
+  answer.state = [&]() -> absl::StatusOr<State> {
+    ASSIGN_OR_RETURN(const catalog::RestorePoint point,
+                     world_.site.plant == Plant::kPlanByNumbers
+                         ? PlanByNumbers(backups_->inventory(), target, timeline)
+                         : ops::FindPoint(context, *backups_, target, timeline, {.state = digest}));
+    answer.uncertain = point.possibly > point.revision || !messages.all().empty();
+    repository::Fetcher fetcher = backups_->NewFetcher();
+    RETURN_IF_ERROR(restore::BuildDb(host.env.files, host.env.clock, fetcher,
+                                     ops::PlanFor(context, *backups_, point).materials, kPastDb, {})
+                        .status());
+    ASSIGN_OR_RETURN(const Keys keys, KeysIn(host.env, kPastDb));
+    return StateOf(point.revision, keys);
+  }();
+  ++probes[answer.state.ok() ? "answers" : "refusals"];
+  if (answer.state.ok() && !WasReal(*answer.state, catalog::Time::max()))
+    Fail(15, fmt::format("revision {} has keys that no history had", answer.state->first));
+  return answer;
+}
+
+void PastChecker::Expect(const Answer& answer, const State& wanted, const std::string& question) {
+  if (!answer.state.ok()) {
+    Fail(15, fmt::format("{} is refused: {}", question, base::Message(answer.state.status())));
+  } else if (*answer.state != wanted) {
+    Fail(15, fmt::format("{} gives state {} of revision {}, not state {} of revision {}", question,
+                         answer.state->second, answer.state->first, wanted.second, wanted.first));
+  }
+}
+
+void PastChecker::AskRevision(const catalog::Timeline& timeline, int64_t revision) {
+  const Stored& stored = stored_.at(timeline);
+  const std::vector<State> recorded = WithRevision(stored.recorded, revision);
+  const std::string question = fmt::format("revision {} of {}", revision, timeline.Name());
+  const Answer answer = Read(revision, timeline);
+  if (recorded.size() == 1 && stored.restorable.contains(recorded.front()))
+    return Expect(answer, recorded.front(), question);
+  if (recorded.size() < 2) return;
+
+  ++probes["revisions that two histories have"];
+  if (answer.state.ok()) Fail(15, question + " has two states, and one is given without asking");
+  for (const State& state : WithRevision(stored.restorable, revision)) {
+    Expect(Read(revision, timeline, DigestOf(revision, states_[state.second])), state,
+           "the chosen state of " + question);
+  }
+}
+
+void PastChecker::AskEveryTimeline(int64_t revision) {
+  const catalog::Timeline current = backups_->inventory().timelines.back();
+  std::set<State> recorded, restorable;
+  for (const auto& [timeline, stored] : stored_) {
+    for (const State& state : WithRevision(stored.recorded, revision)) recorded.insert(state);
+    for (const State& state : WithRevision(stored.restorable, revision)) restorable.insert(state);
+  }
+  const std::string question = fmt::format("revision {}", revision);
+  const Answer answer = Read(revision, std::nullopt);
+  if (recorded.size() == 1 && stored_.at(current).restorable.contains(*recorded.begin()))
+    Expect(answer, *recorded.begin(), question);
+  if (answer.state.ok() && restorable.size() > 1 &&
+      catalog::IsUnaccepted(backups_->inventory(), current))
+    Fail(15, question + " has two states, and one is given before anybody has chosen");
+}
+
+void PastChecker::AskLatest() {
+  const catalog::Timeline current = backups_->inventory().timelines.back();
+  const Stored& stored = stored_.at(current);
+  const auto goes_on = [&](const State& end) {
+    return std::ranges::any_of(stored.ends, [&](const auto& other) {
+      return other.second.first > end.first && StateOf(*other.first, end.first) == end;
+    });
+  };
+  const bool forked = std::ranges::any_of(stored.ends, [&](const auto& end) {
+    return WithRevision(stored.recorded, end.second.first).size() > 1 && !goes_on(end.second);
+  });
+  const Answer answer = Read(catalog::Latest{}, std::nullopt);
+  // A revert that the voters could not confirm is reported as a dispute, which a person accepts.
+  const bool accepted = std::ranges::any_of(backups_->inventory().objects, [&](const auto& o) {
+    return o.timeline == current && catalog::IsDistrusted(o);
+  });
+  if (!forked || accepted) return;
+  ++probes["current timelines with two histories"];
+  if (answer.state.ok()) Fail(15, "`latest` gives one of two histories without asking");
+}
+
+// A segment of a run with digests that had begun by then, and went on.
+const catalog::Object* PastChecker::WatcherAt(const History& history, catalog::Time time) const {
+  const auto& objects = backups_->inventory().objects;
+  const auto is_proven = [](const catalog::Object& o) {
+    return o.kind == catalog::Kind::kSegment && catalog::Usable(o) && o.state_before != 0;
+  };
+  for (const catalog::Object& o : objects) {
+    if (!is_proven(o) || o.first_seen.to > time || &SenderOf(o) != &history) continue;
+    const auto follows = [&](const catalog::Object& next) {
+      return is_proven(next) && next.run == o.run && next.first_revision == o.last_revision + 1 &&
+             next.first_seen.to > time;
+    };
+    if (time < o.last_seen.to || std::ranges::any_of(objects, follows)) return &o;
+  }
+  return nullptr;
+}
+
+void PastChecker::AskTime(catalog::Time time) {
+  const std::string question = "the time " + catalog::TimeText(time);
+  std::vector<State> then;  // of each cluster that ran
+  std::optional<State> watched;
+  for (const History& history : histories) {
+    if (time < history.began || history.ended <= time) continue;
+    const auto newest =
+        std::find_if(history.revisions().rbegin(), history.revisions().rend(),
+                     [&](const auto& revision) { return WallOf(revision.second) <= time; });
+    then.push_back(StateOf(history, newest->first));
+    const catalog::Object* watcher = WatcherAt(history, time);
+    if (watcher != nullptr && stored_.at(watcher->timeline).restorable.contains(then.back()))
+      watched = then.back();
+  }
+  const Answer answer = Read(time, std::nullopt);
+  if (watched.has_value() && then.size() == 1) {
+    ++probes["times that a run has watched"];
+    return Expect(answer, *watched, question);
+  }
+  if (!answer.state.ok() || std::ranges::count(then, *answer.state) > 0) return;
+  if (!WasReal(*answer.state, time))
+    return Fail(15, fmt::format("{} gives the later revision {}", question, answer.state->first));
+  // A revert that came back to the same state before a keeper looked has left no trace.
+  const bool returned = std::ranges::any_of(histories, [&](const History& history) {
+    const auto again = history.revisions().find(answer.state->first);
+    return again != history.revisions().end() &&
+           std::max(history.began, WallOf(again->second)) > time &&
+           again->second.keys == states_[answer.state->second];
+  });
+  if (!answer.uncertain && !returned) {
+    Fail(15, fmt::format("{} gives the earlier revision {} without a word", question,
+                         answer.state->first));
+  }
+}
+
+void PastChecker::ExpectNothingLost() {
+  std::set<State> restorable;
+  for (const auto& [timeline, stored] : stored_)
+    restorable.insert(stored.restorable.begin(), stored.restorable.end());
+  for (const State& state : std::exchange(was_restorable_, restorable)) {
+    if (restorable.contains(state) || WasReal(state, world_.site.time.Wall() - kWindow)) continue;
+    Fail(4, fmt::format("state {} of revision {} is in the window, and no longer restorable",
+                        state.second, state.first));
+  }
+}
+
+void PastChecker::Ask(size_t count) {
+  const bool was_checking = std::exchange(world_.site.checking, true);
+  if (Load()) {
+    ExpectNothingLost();
+    AskLatest();
+    for (size_t i = 0; i < count; ++i) {
+      const auto& [timeline, stored] = DrawFrom(stored_, random_);
+      if (!moments_.empty()) AskTime(DrawFrom(moments_, random_));
+      if (stored.recorded.empty()) continue;
+      // A state, so that revisions with two are drawn more often.
+      const int64_t revision = DrawFrom(stored.recorded, random_).first;
+      AskRevision(timeline, revision);
+      if (i % 2 == 0) AskEveryTimeline(revision);
+    }
+  }
+  world_.site.checking = was_checking;
+}
+
+void PastChecker::ExpectAllProven() {
+  const bool was_checking = std::exchange(world_.site.checking, true);
+  const ModelCluster& cluster = world_.site.cluster;
+  const auto& revisions = cluster.eras().back().revisions;
+  if (!Load()) Fail(9, "all is well, and there are no backups");
+  for (auto one = revisions.lower_bound(cluster.committed().compacted);
+       one != revisions.end() && !violation.has_value(); ++one) {
+    if (WallOf(one->second) <= world_.site.time.Wall() - kWindow) continue;
+    const State state = StateOf(one->first, one->second.keys);
+    const auto holder = std::ranges::find_if(
+        stored_, [&](const auto& stored) { return stored.second.restorable.contains(state); });
+    ++probes["revisions that must be proven"];
+    if (holder == stored_.end()) {
+      Fail(15, fmt::format("revision {} stays unproven beside a healthy keeper", one->first));
+    } else if (random_.OneIn(4)) {
+      Expect(Read(one->first, holder->first, DigestOf(one->first, one->second.keys)), state,
+             fmt::format("the cluster's revision {}", one->first));
+    }
+  }
+  if (!violation.has_value()) {
+    Expect(Read(catalog::Latest{}, std::nullopt),
+           StateOf(revisions.rbegin()->first, revisions.rbegin()->second.keys),
+           "`latest`, with every alarm accepted,");
+  }
+  world_.site.checking = was_checking;
+}
+
+}  // namespace keeper_sim
