@@ -186,7 +186,10 @@ TEST_F(LogTest, EveryKindOfFactSurvivesItsLine) {
   full.key_count = 12;
   full.prefix_counts = {{"/registry/pods/", 7}, {"", 5}};
   full.recipients = {"age1x"};
-  full.suspect = "it lost \"half\"\nof its keys";
+  full.SetSuspect(
+      catalog::cause::Dispute{.with_snapshot = "other", .with_member = 7, .revision = 3},
+      "it lost \"half\"\nof its keys");
+  full.passed = {{2, 0xabc}, {3, 0xdef}};
   full.proofs = {{.method = catalog::Proof::Method::kRows,
                   .from = 4,
                   .to = 9,
