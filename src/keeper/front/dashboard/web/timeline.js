@@ -61,8 +61,8 @@ export class Timeline {
     const starts = data.timelines.flatMap((timeline) => timeline.windows.map((window) => parseTime(window.from)));
     this.oldest = Math.min(this.now - 10 * MINUTE, ...starts.filter((time) => time > 0));
 
-    const spans = {'1 h': HOUR, '6 h': 6 * HOUR, '24 h': DAY, '7 d': 7 * DAY, All: this.now - this.oldest};
-    const initial = Math.min(spans.All, 7 * DAY);
+    const spans = {'1 h': HOUR, '6 h': 6 * HOUR, '24 h': DAY, '7 d': 7 * DAY, All: Infinity};
+    const initial = this.now - this.oldest < 7 * DAY ? spans.All : 7 * DAY;
     this.presets = choice('Time range', spans, initial, (span) => this.setView(...this.last(span)));
     const step = (text, label, shift, scale) => h('button', {type: 'button', 'aria-label': label, title: label, onclick: () => this.move(shift, scale)}, text);
     let pressedX;
@@ -77,21 +77,23 @@ export class Timeline {
     fill(element,
       h('.row.spread', h('h2', 'What can be restored'), h('.row', this.presets,
         h('.segments', step('‹', 'Earlier', -0.5, 1), step('−', 'Zoom out', 0, 2), step('+', 'Zoom in', 0, 0.5), step('›', 'Later', 0.5, 1)))),
-      h('.stack.tight', this.legend, this.lane, h('h3', 'Changes per minute'), this.series[0].element,
-        h('h3', 'Deletions per minute, without pods, events and leases'), this.series[1].element, this.readout));
+      h('.stack.tight', this.legend, this.lane, h('h3', 'Archived changes per minute'), this.series[0].element,
+        h('h3', 'Archived deletions per minute, without pods, events and leases'), this.series[1].element, this.readout));
     this.view = this.last(initial);
     this.draw();
   }
 
   // With a margin, so that what has just happened is not cut off at the edge.
-  last(span) {
+  last(wanted) {
+    const span = wanted === Infinity ? this.now - this.oldest : wanted;
     return [this.now - span, this.now + span * MARGIN];
   }
 
-  // A view that reaches the present goes on doing so.
+  // A view that reaches the present goes on doing so, and one of everything keeps its beginning.
   setData(data) {
     const passed = parseTime(data.now) - this.now;
-    if (this.view[1] >= this.now) this.view = this.view.map((time) => time + passed);
+    const [from, to] = this.view;
+    if (to >= this.now) this.view = [from === this.oldest ? from : from + passed, to + passed];
     Object.assign(this, {data, now: this.now + passed});
     this.draw();
   }
@@ -138,7 +140,7 @@ export class Timeline {
     for (const series of this.series) {
       series.peaks = peaks(this.minutes, series.column, this.view, Math.max(20, this.lane.clientWidth / BAR_PIXELS));
       const top = series.peaks.bars.reduce((best, bar) => (bar.peak > best.peak ? bar : best));
-      series.element.setAttribute('aria-label', top.peak ? `At most ${plural(top.peak, series.noun)} a minute, at ${timeText(top.at)}` : `No ${series.noun}s`);
+      series.element.setAttribute('aria-label', top.peak ? `At most ${plural(top.peak, series.noun)} a minute, at ${timeText(top.at)}` : `No archived ${series.noun}s`);
       const rows = series.peaks.bars.map((bar) => [new Date(bar.start), bar.peak]);
       series.scale = roundScale(top.peak);
       const range = {dateWindow: this.view, valueRange: [0, series.scale * 1.12]};
@@ -162,6 +164,14 @@ export class Timeline {
       highlightCallback: (event) => this.describe(series, series.peaks.at(timeOf(event))),
       unhighlightCallback: () => this.describe(),
       underlayCallback: (context, area, graph) => {
+        // What happened in a gap is unknown, not zero.
+        context.fillStyle = colour('warn-fill');
+        context.globalAlpha = 0.3;
+        for (const gap of this.data.timelines.flatMap((timeline) => timeline.holes)) {
+          const [left, right] = [gap.from, gap.to].map((time) => Math.min(area.x + area.w, Math.max(area.x, graph.toDomXCoord(parseTime(time)))));
+          context.fillRect(left, area.y, right - left, area.h);
+        }
+        context.globalAlpha = 1;
         context.fillStyle = colour('accent');
         context.fillRect(graph.toDomXCoord(this.picked) - 1, area.y, 2, area.h);
       },
