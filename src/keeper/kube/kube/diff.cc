@@ -103,10 +103,10 @@ std::string Phrase(const FieldChange& change) {
   for (const char* lead : {"spec.template.spec.", "spec.", "metadata."}) {
     if (label.starts_with(lead)) label.remove_prefix(std::string_view(lead).size());
   }
-  if (label.ends_with("].image")) label = "image";
   if (!change.after.has_value()) return fmt::format("{} removed", label);
   if (!change.before.has_value())
     return fmt::format("{} set to {}", label, Abridged(*change.after));
+  if (label.ends_with("].image")) label = "image";
   const std::string before = Abridged(*change.before);
   const std::string after = Abridged(*change.after);
   if (before == after || before == "(hidden, before)") return fmt::format("{} changed", label);

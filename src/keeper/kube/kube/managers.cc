@@ -35,20 +35,51 @@ const nlohmann::json* SelectedBy(std::string_view element, const nlohmann::json*
   return item == parent->end() ? nullptr : &*item;
 }
 
-// Whether `fields` has a value that was set or changed.
-bool OwnsNewValue(const nlohmann::json& fields, const nlohmann::json* before,
-                  const nlohmann::json* after) {
-  if (after == nullptr || !fields.is_object() || (before != nullptr && *before == *after)) {
-    return false;
-  }
+using Values = std::set<const nlohmann::json*>;
+
+// Adds the values of `after` that were set or changed, and that `fields` has.
+void FindOwnNewValues(const nlohmann::json& fields, const nlohmann::json* before,
+                      const nlohmann::json* after, Values* own) {
+  if (after == nullptr || !fields.is_object() || (before != nullptr && *before == *after)) return;
   // The members of a map may belong to others.
-  if (fields.empty()) return before == nullptr || !after->is_object();
+  if (fields.empty() && (before == nullptr || !after->is_object())) own->insert(after);
   for (auto field = fields.begin(); field != fields.end(); ++field) {
-    if (OwnsNewValue(*field, SelectedBy(field.key(), before), SelectedBy(field.key(), after))) {
-      return true;
+    FindOwnNewValues(*field, SelectedBy(field.key(), before), SelectedBy(field.key(), after), own);
+  }
+}
+
+// Whether `after` has a value that was set or changed, and is not among the `known` ones.
+bool HasOtherNewValue(const nlohmann::json* before, const nlohmann::json& after,
+                      const Values& known) {
+  if (known.contains(&after) || (before != nullptr && *before == after)) return false;
+  if (!after.is_structured()) return true;
+  const bool both_lists = after.is_array() && before != nullptr && before->is_array();
+  size_t index = 0;
+  for (auto child = after.begin(); child != after.end(); ++child, ++index) {
+    const nlohmann::json* earlier = nullptr;
+    if (after.is_object()) {
+      earlier = SelectedBy("f:" + child.key(), before);
+    } else if (both_lists && std::find(before->begin(), before->end(), *child) != before->end()) {
+      continue;
+    } else if (both_lists && before->size() == after.size()) {
+      earlier = &(*before)[index];
     }
+    if (HasOtherNewValue(earlier, *child, known)) return true;
   }
   return false;
+}
+
+// Some writes record no manager, such as a pod's binding, which also changes a condition that
+// another owns. So owning one of the new values is not enough.
+bool OwnsAllNewValues(const nlohmann::json& fields, const nlohmann::json& before,
+                      const nlohmann::json& after) {
+  Values own;
+  FindOwnNewValues(fields, &before, &after, &own);
+  if (own.empty()) return false;
+  for (const char* of_server : {"f:resourceVersion", "f:generation", "f:managedFields"}) {
+    own.insert(SelectedBy(of_server, SelectedBy("f:metadata", &after)));
+  }
+  return !HasOtherNewValue(&before, after, own);
 }
 
 // An entry that only loses fields to another manager keeps its time. One that is older than an
@@ -75,7 +106,7 @@ std::string ManagerOfChange(const nlohmann::json& before, const nlohmann::json& 
     if (IsNewOrRenewed(entry, before)) {
       renewed.insert(manager);
     } else if ((close_in_time || At(entry, "time").is_null()) &&  // as of the subresource scale
-               OwnsNewValue(At(entry, "fieldsV1"), &before, &after)) {
+               OwnsAllNewValues(At(entry, "fieldsV1"), before, after)) {
       owners.insert(manager);
     }
   }

@@ -12,7 +12,7 @@ namespace kube {
 // records no manager for an update that only removes fields, or for a deletion.
 //
 // A manager's time is in whole seconds, so its second write within one leaves no trace but the
-// values. Only if the two versions are `close_in_time` does the owner of those count.
+// values. Only if the two versions are `close_in_time` does the owner of all those count.
 std::string ManagerOfChange(const nlohmann::json& before, const nlohmann::json& after,
                             bool close_in_time);
 

@@ -50,6 +50,18 @@ TEST(ManagerOfChange, TheOwnerOfAValueCountsOnlyWhereItsTimeCannotTell) {
   EXPECT_EQ(change("1", false), "");
 }
 
+TEST(ManagerOfChange, WhoeverOwnsOnlyAPartOfTheNewValuesHasNotWrittenThem) {
+  const std::vector entries = {ManagerEntry("kubelet", "1", kOwnsA)};
+  const auto author = [&](const char* spec) {
+    nlohmann::json after = ManagedObject(spec, entries);
+    after["metadata"]["resourceVersion"] = "2";
+    return ManagerOfChange(ManagedObject(R"({"a": 1, "list": [1]})", entries), after, true);
+  };
+  EXPECT_EQ(author(R"({"a": 2, "list": [1]})"), "kubelet");
+  EXPECT_EQ(author(R"({"a": 2, "list": [1], "nodeName": "n1"})"), "");
+  EXPECT_EQ(author(R"({"a": 2, "list": [1, 2]})"), "");
+}
+
 TEST(ManagerOfChange, WhoeverLosesAFieldHasNotRemovedIt) {
   EXPECT_EQ(
       ManagerOfChange(ManagedObject(R"({"a": 1, "b": 1})", {ManagerEntry("helm", "1", kOwnsBoth)}),
