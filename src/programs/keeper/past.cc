@@ -279,15 +279,19 @@ std::string KeyHistoryText(const changes::CommandTarget& target,
 std::string VersionsText(const engramctl::FlagSet& flags, const history::HistoryResult& result) {
   std::string diffs;
   HistoryTable table({"REVISION", "TIME", "CHANGE", "BY", "WHAT"});
+  bool after_break = false;
   const auto add = [&](const history::HistoryEntry& entry) {
     const restore::Change& change = entry.change;
+    const bool taken_over = after_break && entry.in_snapshot_only;
     const std::string lacking =
         entry.skipped == 0
             ? ""
             : fmt::format(" (after {} that the backups lack)",
                           text::Counted(static_cast<uint64_t>(entry.skipped), "version"));
     table.AddRow({std::to_string(change.revision), WhenText(entry), history::ChangeName(change),
-                  entry.manager, entry.summary + lacking});
+                  entry.manager,
+                  taken_over ? "(the version that the cluster had after the break)"
+                             : entry.summary + lacking});
     diffs += fmt::format("revision {}, {}: {}{}{}{}\n{}\n", change.revision, WhenText(entry),
                          history::ChangeName(change), entry.manager.empty() ? "" : " by ",
                          text::Escape(entry.manager), lacking, entry.diff);
@@ -301,6 +305,7 @@ std::string VersionsText(const engramctl::FlagSet& flags, const history::History
     }
     table.AddBreaksAfter(entry);
     diffs += BreaksText(entry);
+    after_break = !entry.breaks_after.empty();
   }
   std::string out =
       (flags.Bool("diff") ? diffs : table.Text()) + AbsenceText(result.entries.back());

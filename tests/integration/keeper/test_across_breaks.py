@@ -5,7 +5,7 @@ from datetime import datetime, timezone
 
 import yaml
 from generated_history import Workload, deployment, kube_object, secret
-from rig import OK, UNPROVEN, wait_for
+from rig import OK, UNPROVEN, UNSAFE, wait_for
 
 WEB = ("deploy/web", "-n", "shop")
 
@@ -33,6 +33,8 @@ def test_history_and_changes_go_on_before_a_restore(new_rig):
     before = datetime.now(timezone.utc).isoformat()
     r.replace(keeper.restore(good, "restored")[0])
     follow_into_timeline(r, 2)
+    assert "image web:1.2 -> web:1.1" in keeper.ok("undelete", *WEB, "--revert", "--change", str(good)).out
+    assert "undone already" in keeper.ok("undelete", *WEB, "--revert", "--change", str(bad)).out
     keeper.archived(newest := Workload(r.client, 1).write([deployment("shop", "web", 4)]))
     old, new = (one["timeline"] for one in keeper.windows())
 
@@ -68,6 +70,11 @@ def test_history_and_changes_go_on_before_a_restore(new_rig):
     assert fewer["changes"] == changes["changes"][:2] and fewer["omitted"] == len(changes["changes"]) - 2
     assert keeper.json("changes", "--until", before)["changes"] == changes["changes"][1:]
     assert keeper.json("changes", "--since", mark["after"]["time"], "--timeline", new)["breaks"] == []
+
+    revert = ("undelete", *WEB, "--revert", "--change")
+    for change in (good, bad):  # a conflict with what came after the restore, and not with what that discarded
+        assert f"the later change of revision {newest} also touched" in keeper.fails(UNSAFE, *revert, str(change)).out
+    assert "after the break" in lines[5]
 
     assert mark["text"] in keeper.ok("diff", versions[2]["not_after"], "latest", *WEB).err
     until = re.search(r"run again with --until (\S+)", keeper.run("undelete", "--since", "1h").err)[1]

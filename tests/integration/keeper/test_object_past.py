@@ -81,6 +81,30 @@ def test_without_an_archive_a_deletion_has_an_interval_and_a_change_no_author(ne
     plan = r.keeper.plain(*shlex.split(re.search(r"`engram-keeper (.*)` shows", text)[1]))
     assert plan.code == OK and "configmap/settings" in plan.out, plan
 
+    for value in (4, 5):  # the name is used again, and that object is replaced between two snapshots
+        workload.write([(settings(value)[0], None)])
+        workload.write([settings(value)])
+        snapshot()
+    assert [one["change"] for one in r.keeper.json(*words)] == ["created", "changed", "deleted", "created", "deleted", "created"]
+
+
+def test_a_revert_says_that_a_gap_may_hide_later_changes(new_rig):
+    r = new_rig("engram")
+
+    def write(**data):
+        return Workload(r.client, 1).write([kube_object("ConfigMap", "shop", "c", metadata={"uid": "1"}, data=data)])
+
+    r.keeper.start()
+    write(b="1")
+    r.keeper.archived(change := write(b="2"))
+    revert = ("undelete", "configmap/c", "-n", "shop", "--revert", "--change", str(change))
+    assert "WARNING" not in r.keeper.ok(*revert).out
+    r.keeper.stop()
+    write(b="3"), write(b="2")
+    r.client.compact(write(b="2", z="1"))
+    r.keeper.ok("backup")
+    assert "2 later version(s) could not be checked" in r.keeper.ok(*revert).out
+
 
 @pytest.mark.slow
 def test_each_change_that_a_real_api_server_wrote_has_its_manager(member, keeper, api_server, tmp_path):
@@ -168,6 +192,13 @@ def test_the_middle_change_of_three_managers_is_reverted_on_a_real_api_server(me
     versions = keeper.json("history", "deploy/web")
     assert [one.get("manager") for one in versions if not one.get("routine")] == ["helm", "helm", "kubectl", "engram-keeper-undelete", "helm"]
     assert {one.get("manager") for one in versions if "status" in one["summary"]} == {"kube-controller-manager"}
+
+    api_server.kubectl("create", "configmap", "c", "--from-literal=a=1")
+    changes = [api_server.kubectl("patch", "configmap/c", "-p", patch, "-o", "jsonpath={.metadata.resourceVersion}")
+               for patch in ('{"data": {"a": "2"}}', '{"immutable": true}')]
+    keeper.archived(int(changes[1]))
+    plan = keeper.run("undelete", "configmap/c", "--revert", "--change", changes[0], "--kubeconfig", str(api_server.kubeconfig))
+    assert plan.code != OK and "immutable" in plan.out, plan
 
 
 def compressed(plain):

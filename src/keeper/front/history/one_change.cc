@@ -2,25 +2,82 @@
 
 #include <fmt/format.h>
 
+#include <algorithm>
+#include <span>
 #include <utility>
 #include <vector>
 
 #include "base/status.h"
 #include "history/histories.h"
+#include "history/timelines.h"
 #include "text/escape.h"
 
 namespace history {
 namespace {
 
-// The newest ones. What an older one has changed for good shows in these too.
+// The newest ones. What an older one has changed for good shows in these too, and the plan says
+// that the others were not checked.
 constexpr size_t kVersionsAfterChangeMax = 500;
+
+struct VersionsUpToChange {
+  size_t timeline = 0;  // the index of the one that has them
+  restore::Histories histories;
+};
+
+// From the newest timeline in which the key was changed at `revision`. One that begins with that
+// version has only taken it over, so an earlier one is tried too.
+absl::StatusOr<VersionsUpToChange> ReadUpToChange(const Context& context, const Backups& backups,
+                                                  const std::vector<catalog::Timeline>& timelines,
+                                                  restore::HistoryQuery query,
+                                                  const std::string& etcd_key) {
+  VersionsUpToChange found;
+  for (size_t i = timelines.size(); i-- > 0;) {
+    query.timeline = timelines[i];
+    ASSIGN_OR_RETURN(restore::Histories histories, LoadHistories(context, backups, query));
+    const std::vector<restore::Change>& versions = histories[etcd_key];
+    if (versions.empty() || versions.back().revision != query.last_revision) continue;
+    const bool taken_over = versions.size() == 1 && versions.back().version > 1;
+    found = {i, std::move(histories)};
+    if (!taken_over) break;
+  }
+  return found;
+}
+
+// The versions after `revision`, oldest first, without those that a restore has discarded.
+absl::StatusOr<std::vector<restore::Change>> ReadAfterChange(
+    const Context& context, const Backups& backups, std::span<const catalog::Timeline> timelines,
+    const std::string& etcd_key, int64_t revision) {
+  std::vector<restore::Change> all;
+  restore::HistoryQuery query{
+      .keys = {etcd_key}, .values_max = kVersionsAfterChangeMax, .snapshots_from = revision};
+  for (auto timeline = timelines.rbegin(); timeline != timelines.rend(); ++timeline) {
+    query.timeline = *timeline;
+    ASSIGN_OR_RETURN(restore::Histories histories, LoadHistories(context, backups, query));
+    std::vector<restore::Change>& versions = histories[etcd_key];
+    if (versions.empty() && std::next(timeline) != timelines.rend()) {
+      return Failure(kUnsafe,
+                     "it has not existed since a later break in history; `history` shows "
+                     "that, and --at brings back a whole version");
+    }
+    all.insert(all.begin(), versions.begin(), versions.end());
+    if (all.empty() || all.front().revision <= revision) break;
+    query.last_revision = all.front().revision - 1;
+  }
+  // After a restore to a time before the change, an older version is the present one.
+  const bool went_back = timelines.size() > 1 && !all.empty() && all.back().revision < revision;
+  std::erase_if(all, [&, newest = all.empty() ? 0 : all.back().revision](const auto& version) {
+    return !version.value.has_value() ||
+           (version.revision <= revision && !(went_back && version.revision == newest));
+  });
+  return all;
+}
 
 }  // namespace
 
 absl::StatusOr<FoundChange> FindOneChange(const Context& context, const Backups& backups,
                                           const UndeleteRequest& request, ObjectReader& reader) {
-  ASSIGN_OR_RETURN(const catalog::Timeline timeline, FindTimeline(backups, request.timeline));
-  ASSIGN_OR_RETURN(const ObjectFilter filter, reader.Resolve(request.query, timeline));
+  ASSIGN_OR_RETURN(const auto timelines, TimelinesToRead(backups, request.timeline));
+  ASSIGN_OR_RETURN(const ObjectFilter filter, reader.Resolve(request.query, timelines.back()));
   const kube::ObjectKey key = filter.Key(), system{.resource = "namespaces", .name = "kube-system"};
   const std::string etcd_key = reader.EtcdKey(key), name = text::Escape(kube::DisplayName(key));
   const auto read = [&](const kube::ObjectKey& of,
@@ -38,12 +95,13 @@ absl::StatusOr<FoundChange> FindOneChange(const Context& context, const Backups&
     return std::move(object->json);
   };
 
-  ASSIGN_OR_RETURN(restore::Histories earlier,
-                   LoadHistories(context, backups,
-                                 {.timeline = timeline,
-                                  .keys = {etcd_key, reader.EtcdKey(system)},
-                                  .last_revision = request.change,
-                                  .values_max = 2}));
+  ASSIGN_OR_RETURN(VersionsUpToChange up_to,
+                   ReadUpToChange(context, backups, timelines,
+                                  {.keys = {etcd_key, reader.EtcdKey(system)},
+                                   .last_revision = request.change,
+                                   .values_max = 2},
+                                  etcd_key));
+  restore::Histories& earlier = up_to.histories;
   const std::vector<restore::Change>& versions = earlier[etcd_key];
   if (versions.empty() || versions.back().revision != request.change) {
     return Failure(
@@ -75,13 +133,13 @@ absl::StatusOr<FoundChange> FindOneChange(const Context& context, const Backups&
     found.cluster_uid = kube::TextAt(object, "metadata.uid");
   }
 
-  ASSIGN_OR_RETURN(restore::Histories later, LoadHistories(context, backups,
-                                                           {.timeline = timeline,
-                                                            .keys = {etcd_key},
-                                                            .values_max = kVersionsAfterChangeMax,
-                                                            .snapshots_from = request.change}));
-  for (const restore::Change& version : later[etcd_key]) {
-    if (version.revision <= request.change || !version.value.has_value()) continue;
+  const auto later = ReadAfterChange(context, backups, std::span(timelines).subspan(up_to.timeline),
+                                     etcd_key, request.change);
+  RETURN_IF_ERROR(base::Annotate(later.status(), name));
+  int64_t last_checked = after.version;
+  for (const restore::Change& version : *later) {
+    found.change.unchecked += std::max<int64_t>(0, version.version - last_checked - 1);
+    last_checked = version.version;
     ASSIGN_OR_RETURN(nlohmann::json object, read(key, version));
     found.change.later.push_back({version.revision, std::move(object)});
   }

@@ -453,6 +453,7 @@ absl::StatusOr<HistoryResult> History(const Context& context, const Backups& bac
     }
   }
   MarkSnapshotVersions(backups.inventory(), timeline, &result.entries);
+  AddDeletionsBeforeNamesakes(backups, timeline, &result);
   if (request.until == 0) AddDeletionBetweenSnapshots(context, backups, timeline, &result);
   SetPointsBefore(backups.inventory(), timeline, &result);
   for (HistoryEntry& entry : result.entries) entry.timeline = timeline;

@@ -66,6 +66,18 @@ absl::StatusOr<const catalog::Object*> FirstSnapshotWithout(
   return found;
 }
 
+// A deletion at one of the `unknown` revisions.
+HistoryEntry DeletionWithin(const std::vector<catalog::Range>& unknown, const Backups& backups,
+                            const catalog::Timeline& timeline) {
+  const catalog::Timetable times(backups.inventory(), timeline);
+  return {
+      .change = {.revision = unknown.back().last,
+                 .seen = {times.Of(unknown.front().first).from, times.Of(unknown.back().last).to},
+                 .deleted = true},
+      .in_snapshot_only = true,
+      .point_before = unknown.front().first - 1};
+}
+
 // Not concealed. Timelines that have the same value at the revision have the same version.
 absl::StatusOr<nlohmann::json> ReadNamedVersion(const Context& context, const Backups& backups,
                                                 ObjectReader& reader, const kube::ObjectKey& key,
@@ -115,8 +127,7 @@ void SetAuthor(const restore::Change* previous, const nlohmann::json& before,
   }
   if (previous == nullptr || before.is_null()) return;
   // An object that was made again counts its versions anew.
-  const bool same_object = change.version > previous->version &&
-                           kube::At(before, "metadata.uid") == kube::At(after, "metadata.uid");
+  const bool same_object = change.create_revision == previous->create_revision;
   entry->skipped = change.version - 1 - (same_object ? previous->version : 0);
   // A write of managedFields alone names others than its author.
   if (entry->skipped > 0 || kube::Compare(before, after).empty()) return;
@@ -147,13 +158,23 @@ void AddDeletionBetweenSnapshots(const Context& context, const Backups& backups,
   const std::vector<catalog::Range> unknown = catalog::Subtract(
       {{present + 1, compacted > present ? compacted : (*lacking)->last_revision}}, archived);
   if (unknown.empty()) return;
-  const catalog::Timetable times(backups.inventory(), timeline);
-  result->entries.push_back(
-      {.change = {.revision = unknown.back().last,
-                  .seen = {times.Of(unknown.front().first).from, times.Of(unknown.back().last).to},
-                  .deleted = true},
-       .in_snapshot_only = true,
-       .point_before = unknown.front().first - 1});
+  result->entries.push_back(DeletionWithin(unknown, backups, timeline));
+}
+
+void AddDeletionsBeforeNamesakes(const Backups& backups, const catalog::Timeline& timeline,
+                                 HistoryResult* result) {
+  const std::vector<catalog::Range> archived =
+      catalog::Archived(catalog::PartsOf(backups.inventory(), timeline).segments);
+  std::vector<HistoryEntry>& entries = result->entries;
+  for (size_t i = entries.size(); i-- > 1;) {
+    const restore::Change &earlier = entries[i - 1].change, &later = entries[i].change;
+    if (earlier.deleted || later.deleted || later.create_revision <= earlier.revision + 1) continue;
+    const std::vector<catalog::Range> unknown =
+        catalog::Subtract({{earlier.revision + 1, later.create_revision - 1}}, archived);
+    if (unknown.empty()) continue;
+    entries.insert(entries.begin() + static_cast<std::ptrdiff_t>(i),
+                   DeletionWithin(unknown, backups, timeline));
+  }
 }
 
 void SetPointsBefore(const catalog::Inventory& inventory, const catalog::Timeline& timeline,

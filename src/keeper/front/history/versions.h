@@ -24,6 +24,10 @@ void SetAuthor(const restore::Change* previous, const nlohmann::json& before,
 void AddDeletionBetweenSnapshots(const Context& context, const Backups& backups,
                                  const catalog::Timeline& timeline, HistoryResult* result);
 
+// Inserts the deletions that no segment has, where the key was created again afterwards.
+void AddDeletionsBeforeNamesakes(const Backups& backups, const catalog::Timeline& timeline,
+                                 HistoryResult* result);
+
 // Sets `point_before` of each entry.
 void SetPointsBefore(const catalog::Inventory& inventory, const catalog::Timeline& timeline,
                      HistoryResult* result);

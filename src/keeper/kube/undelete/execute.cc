@@ -206,12 +206,15 @@ absl::Status Execution::NoteExisting(const Step& step, const Json& live, StepSta
   return absl::OkStatus();
 }
 
-bool Execution::MayNotCheck(const Response& response) {
+bool IsWriteDenied(const Response& response) {
   // A proxy that lets only reads through does not respond with a Status.
-  const bool denied = kube::At(response.body, "kind") == "Status"
-                          ? IsDenial(Refusal(response))
-                          : response.status == 403 || response.status == 405;
-  if (!options_.dry_run || !denied) return false;
+  return kube::At(response.body, "kind") == "Status"
+             ? IsDenial(Refusal(response))
+             : response.status == 403 || response.status == 405;
+}
+
+bool Execution::MayNotCheck(const Response& response) {
+  if (!options_.dry_run || !IsWriteDenied(response)) return false;
   Warn(
       "the plan was not checked by the API server where the kubeconfig's user may not write; "
       "--yes needs that right");

@@ -28,6 +28,9 @@ inline constexpr int kAttemptsMax = 50;
 // How long a running controller is given to react.
 inline constexpr auto kControllerWait = std::chrono::seconds(30);
 
+// Whether the user, or a proxy on the way, may make no such write at all.
+bool IsWriteDenied(const Response& response);
+
 // Repeats `attempt` until it returns true.
 absl::Status UntilDone(absl::FunctionRef<absl::StatusOr<bool>()> attempt);
 

@@ -155,10 +155,16 @@ absl::Status TouchedBy(const std::string& change, std::vector<std::string> paths
                           more > 0 ? fmt::format(" and {} more", more) : "");
 }
 
+absl::Status DeletedSince(std::string_view when) {
+  return base::MakeStatus(absl::StatusCode::kAborted,
+                          "it was deleted {}, which touched every field; --at in place of "
+                          "--change brings back the whole version before the change",
+                          when);
+}
+
 // A field may have been changed and changed back, which only the backups show.
 absl::Status CheckUntouched(const OneChange& change, const Unmade& now) {
   for (const OneChange::Later& later : change.later) {
-    if (later.object.is_null()) continue;
     Unmade then = UnmakeChange(change.before, change.after, later.object);
     if (then.touched.empty()) continue;
     return TouchedBy(fmt::format("the later change of revision {}", later.revision),
@@ -184,8 +190,12 @@ absl::Status HandFieldsBack(Cluster& cluster, const Target& target, const Json& 
 
 // Fills in the report's item, and returns what to write; null: nothing.
 absl::StatusOr<Json> PlanUnmaking(const OneChange& change, const Json& live, Report* report) {
-  if (live.is_null() || IsTerminating(live)) {
-    return absl::FailedPreconditionError("it was deleted since; undelete it first");
+  for (const OneChange::Later& later : change.later) {
+    if (later.object.is_null()) return DeletedSince(fmt::format("at revision {}", later.revision));
+  }
+  if (live.is_null() || IsTerminating(live) ||
+      kube::At(live, "metadata.uid") != kube::At(change.after, "metadata.uid")) {
+    return DeletedSince("since");
   }
   *report = {.items = {{.key = change.key, .action = Action::kSkip}}};
   Item& item = report->items[0];
@@ -202,6 +212,17 @@ absl::StatusOr<Json> PlanUnmaking(const OneChange& change, const Json& live, Rep
   item.action = Action::kRevert;
   item.detail = kube::Summary(kube::Compare(from, to));
   item.diff = kube::UnifiedDiff(from, to);
+  if (change.unchecked > 0) {
+    report->warnings.push_back(fmt::format(
+        "{} later version(s) could not be checked: one may have changed these fields, and another "
+        "changed them back",
+        change.unchecked));
+  }
+  for (const kube::FieldChange& field : kube::Compare(change.before, change.after)) {
+    if (field.IsRoutine() || !IsLeftAlone("." + field.path)) continue;
+    report->warnings.push_back(
+        fmt::format("that change also wrote {}, which a revert leaves as it is", field.path));
+  }
   if (std::string warning = ScalingWarning(change.key, live, unmade.object); !warning.empty()) {
     report->warnings.push_back(std::move(warning));
   }
@@ -228,9 +249,13 @@ Report RevertOneChange(const OneChange& change, Api* api, bool dry_run) {
     outcome = UntilDone([&]() -> absl::StatusOr<bool> {
       ASSIGN_OR_RETURN(const Json live, cluster.Get(target));
       ASSIGN_OR_RETURN(const Json unmade, PlanUnmaking(change, live, &report));
-      if (unmade.is_null() || dry_run) return true;
-      ASSIGN_OR_RETURN(const Response updated, cluster.Update(target, unmade, {}));
+      if (unmade.is_null()) return true;
+      if (dry_run && !cluster.HasAdmission().value_or(false)) return true;
+      ASSIGN_OR_RETURN(const Response updated,
+                       cluster.Update(target, unmade, {.dry_run = dry_run}));
       if (IsStale(updated)) return false;
+      // Who may only read can still plan.
+      if (dry_run && (updated.ok() || IsWriteDenied(updated))) return true;
       if (!updated.ok()) return Refusal(updated, unmade);
       if (const absl::Status handed = HandFieldsBack(cluster, target, live); !handed.ok()) {
         report.warnings.push_back(fmt::format(

@@ -31,6 +31,7 @@ struct OneChange {
   Json before;
   Json after;
   std::vector<Later> later;  // the versions that the backups have, oldest first
+  int64_t unchecked = 0;     // how many versions between those are not among them
 };
 // The report has one item. That fails with Aborted if a later change has touched the same field.
 // Without an `api`, the newest version in the backups stands for the live one. Blocking.

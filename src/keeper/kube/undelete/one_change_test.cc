@@ -71,5 +71,25 @@ TEST(RevertOneChange, SeesAFieldThatWasChangedAndChangedBack) {
   EXPECT_THAT(item().detail, HasSubstr("deleted"));
 }
 
+TEST(RevertOneChange, DoesNotReachIntoANamesake) {
+  const auto version = [](const char* uid, int value) {
+    return Json{{"metadata", {{"uid", uid}}}, {"a", value}};
+  };
+  OneChange change{.before = version("1", 1), .after = version("1", 2)};
+  const auto item = [&] { return RevertOneChange(change, nullptr, true).items.at(0); };
+  change.later = {{7, nullptr}, {8, version("2", 2)}};
+  EXPECT_EQ(item().error, absl::StatusCode::kAborted);
+  EXPECT_THAT(item().detail, HasSubstr("deleted at revision 7"));
+  change.later = {{8, version("2", 2)}};  // the deletion fell into a gap
+  EXPECT_EQ(item().error, absl::StatusCode::kAborted);
+}
+
+TEST(RevertOneChange, SaysWhatOfTheChangeStays) {
+  const OneChange change{.before = Json::parse(R"({"metadata": {}, "a": 1})"),
+                         .after = Json::parse(R"({"metadata": {"finalizers": ["x"]}, "a": 2})")};
+  EXPECT_THAT(RevertOneChange(change, nullptr, true).warnings,
+              ElementsAre(HasSubstr("metadata.finalizers")));
+}
+
 }  // namespace
 }  // namespace undelete
