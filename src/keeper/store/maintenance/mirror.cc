@@ -9,6 +9,7 @@
 
 #include "base/mutex.h"
 #include "base/status.h"
+#include "ledger/heads.h"
 #include "ledger/log.h"
 #include "ledger/log_reader.h"
 #include "ledger/names.h"
@@ -29,7 +30,10 @@ constexpr int kMirrorPassesMax = 5;
 // The place of the log whose head has that name.
 std::optional<ledger::Place> PlaceOfHead(const std::string& name) {
   const std::optional<ledger::Place> place = ledger::Place::OfName(name);
-  return place.has_value() && ledger::HeadName(*place) == name ? place : std::nullopt;
+  return place.has_value() && name.starts_with(ledger::LogFolder(*place)) &&
+                 ledger::HeadGeneration(name).has_value()
+             ? place
+             : std::nullopt;
 }
 
 // Whose signature it has does not matter here. A damaged one comes first.
@@ -70,7 +74,7 @@ class Mirrorer {
   }
 
  private:
-  using Heads = std::vector<std::pair<ledger::Place, std::optional<std::string>>>;
+  using Heads = std::vector<std::pair<std::string, std::optional<std::string>>>;  // names and bytes
 
   absl::StatusOr<std::vector<stores::ObjectInfo>> List(stores::Store& store) const {
     return repository::ObjectsOfCluster(store, backups_.cluster().name, backups_.Deadlines());
@@ -81,9 +85,8 @@ class Mirrorer {
   }
 
   absl::StatusOr<std::optional<std::string>> ReadHead(stores::Store& store,
-                                                      const ledger::Place& place) const {
-    auto bytes = stores::GetBytes(store, ledger::HeadName(place), stores::kReplaceBytesMax,
-                                  backups_.Deadlines()());
+                                                      const std::string& name) const {
+    auto bytes = stores::GetBytes(store, name, stores::kReplaceBytesMax, backups_.Deadlines()());
     if (absl::IsNotFound(bytes.status())) return std::optional<std::string>();
     RETURN_IF_ERROR(bytes.status());
     return std::optional(*std::move(bytes));
@@ -92,8 +95,7 @@ class Mirrorer {
   absl::StatusOr<Heads> ReadHeads(const std::vector<stores::ObjectInfo>& objects) const {
     Heads heads;
     for (const stores::ObjectInfo& object : objects) {
-      if (auto place = PlaceOfHead(object.name))
-        heads.emplace_back(*std::move(place), std::nullopt);
+      if (PlaceOfHead(object.name).has_value()) heads.emplace_back(object.name, std::nullopt);
     }
     RETURN_IF_ERROR(stores::ForEachInParallel(from_, heads.size(), [&](size_t i) -> absl::Status {
       ASSIGN_OR_RETURN(heads[i].second, ReadHead(from_, heads[i].first));
@@ -104,15 +106,15 @@ class Mirrorer {
 
   absl::Status WriteHeads(const Heads& heads) const {
     return stores::ForEachInParallel(to_, heads.size(), [&](size_t i) -> absl::Status {
-      const ledger::Place& place = heads[i].first;
+      const std::string& name = heads[i].first;
+      const ledger::Place place = *PlaceOfHead(name);
       const std::optional<std::string>& head = heads[i].second;
-      ASSIGN_OR_RETURN(const std::optional<std::string> there, ReadHead(to_, place));
+      ASSIGN_OR_RETURN(const std::optional<std::string> there, ReadHead(to_, name));
       if (!head.has_value() ||
           (there.has_value() && OrderOfHead(place, *head) <= OrderOfHead(place, *there))) {
         return absl::OkStatus();
       }
-      const absl::Status replaced =
-          to_.Replace(ledger::HeadName(place), *head, backups_.Deadlines()());
+      const absl::Status replaced = to_.Replace(name, *head, backups_.Deadlines()());
       // A write-once bucket keeps the first head. Readers accept records beyond it.
       return absl::IsAlreadyExists(replaced) ? absl::OkStatus() : replaced;
     });
