@@ -51,7 +51,8 @@ class Past {
     }
     const repository::Repository backups = BackupsOf(keeper);
     if (what == "start") {
-      ASSIGN_OR_RETURN(keeper.recorder, repository::VerdictRecorder::Open(backups, event["host"]));
+      ASSIGN_OR_RETURN(keeper.recorder, repository::VerdictRecorder::Open(
+                                            backups, event["host"], repository::kVerdictEvery));
     }
     if (what == "start" || what == "say") return Say(event, &keeper);
     if (what == "kill" || what == "stop") {

@@ -2,10 +2,12 @@
 import os
 import re
 import shutil
+import subprocess
 
 import pytest
 from browser import chromium, settled, ui, watched_page
-from rig import UNPROVEN, UNSAFE, USAGE, wait_for
+from kit_site import Site
+from rig import KEEPER, UNPROVEN, UNSAFE, USAGE, free_port, scratch, spawn, wait_for
 from test_backup_loss import shift_clock
 
 
@@ -134,6 +136,34 @@ def test_a_verdict_that_was_changed_is_no_verdict(two, tmp_path):
     for path in first.objects(kind="prod=verdicts"):
         path.write_bytes(path.read_bytes().replace(b'"host":"', b'"host":"x'))
     assert "cannot be read" in "".join(reader.awaits("silent")["risks"])
+
+
+def test_the_first_kit_shows_a_fleet_and_retires_a_keeper(cleanup, adopt):
+    site = Site(cleanup.enter_context(scratch()), adopt)
+    site.add_cluster("trade").add_cluster("search").add_cluster("ops", store="elsewhere")
+    kit, daemons = ["--kit", site.kit], {}
+    for name, (config,) in site.keepers.items():
+        site.back_up(name, "1")
+        site.run("drill", "run", "--config", config)
+        config.write_text(re.sub(r"(?m)^listen:.*\n", "", config.read_text()) + f"listen: 127.0.0.1:{free_port()}\n")
+        daemons[name] = cleanup.enter_context(spawn([KEEPER, "run", "--config", config], env=site.env, stderr=subprocess.DEVNULL))
+        cleanup.callback(daemons[name].kill)
+    wait_for("protection", lambda: site.run("status", "--check", *kit, code=None).code == 0, seconds=180)
+    assert sorted(re.findall(r"(?m)^(\w+) +protected +[\d.]+ s +1 of 1 +passed .* ago$", site.run("status", *kit).out)) == ["ops", "search", "trade"]
+
+    for daemon in daemons.values():
+        daemon.terminate()
+        daemon.wait()
+    assert f"engram-keeper retire ops --kit {site.kit}\n" in site.run("status", "--check", *kit, code=UNPROVEN).out
+    assert len(site.run("retire", "ops", *kit, "-o", "json").json["retired"]) == 1
+    assert {one["cluster"]: len(one["keepers"]) for one in site.run("status", *kit, "-o", "json").json} == {"trade": 1, "search": 1, "ops": 0}
+
+    # The records outlive their signers.
+    site.run("restore", "trade", "--snapshot-file", "restored.db", *kit)
+    renewed = site.rotate("--stolen")
+    report = site.run("report", "--since=1h", "--kit", renewed, "-o", "json").json["clusters"]
+    assert all(one["protected_seconds"] > 0 and one["drills"] for one in report)
+    assert {one["cluster"]: len(one["restores"]) for one in report} == {"trade": 1, "search": 0, "ops": 0}
 
 
 def test_the_dashboard_shows_them(two, tmp_path):

@@ -4,6 +4,7 @@ import datetime
 import json
 import os
 import shutil
+import signal
 import time
 
 import pytest
@@ -233,6 +234,22 @@ def test_a_daemon_and_real_commands_leave_the_records(member, new_keeper, tmp_pa
     keeper.env = {**os.environ, "TMPDIR": str(tmp_path)}
     run = keeper.plain("report", "--since=1h", f"--store={keeper.store(1)}", f"--trusted-signer={keeper.signer}")
     assert run.code == KEY and "1 of 1 passed" in run.out and "(incomplete)" in run.out, run
+
+
+def test_the_time_in_which_the_daemon_was_frozen_is_not_protected(member, keeper):
+    keeper.start()
+    wait_for("the verdict", lambda: [one["state"] for one in keeper.json("status")[0]["keepers"]] == ["protected"])
+    keeper.daemon.send_signal(signal.SIGSTOP)
+    frozen = time.time()
+    member.put("/a", "1")
+    wait_for("the policy's limit to pass", lambda: time.time() > frozen + 13)
+    thawed = time.time()
+    keeper.daemon.send_signal(signal.SIGCONT)
+    wait_for("some more verdicts", lambda: time.time() > thawed + 3)
+    keeper.stop()
+    assert seconds(keeper.json("status")[0]["keepers"][0]["at"]) > thawed
+    [got] = keeper.json("report", f"--since=@{int(frozen) + 2}", f"--until=@{int(thawed)}")["clusters"]
+    assert got["protected_seconds"] == 0 and got["unknown_seconds"] > 10
 
 
 def test_records_are_kept_for_thirteen_months(new_rig):

@@ -66,7 +66,7 @@ absl::Status AddVerdictJobs(agent::ClusterAgent& keeper, const std::atomic<bool>
                    repository::VerdictRecorder::Open(
                        repository::Repository::Of(context.env, context.config, context.cluster,
                                                   {.cancelled = &stopping}),
-                       repository::HostName()));
+                       repository::HostName(), kNoteVerdictEvery));
   keeper.AddJob({.step = [&keeper, &stopping, recorder] {
     const agent::AgentReport report = keeper.report();
     // What fails because the daemon ends is no risk.

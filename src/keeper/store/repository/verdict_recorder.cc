@@ -14,7 +14,9 @@
 namespace repository {
 namespace {
 
-constexpr base::Duration kNotePauseMax = std::chrono::minutes(1);
+constexpr base::Duration kNoteLateMax = std::chrono::seconds(2);
+// A longer pause ends the diary, since readers look for silence only between diaries.
+constexpr base::Duration kPauseInDiaryMax = std::chrono::minutes(2);
 // A verdict that flaps, or a store that fails, costs a request so often at most.
 constexpr base::Duration kVerdictWritesApart = std::chrono::seconds(5);
 // StorageGRID refuses the 1,001st version of an object.
@@ -35,11 +37,12 @@ bool BeginsNewPeriod(const VerdictSpan& span, catalog::Time now) {
 }  // namespace
 
 absl::StatusOr<std::unique_ptr<VerdictRecorder>> VerdictRecorder::Open(const Repository& backups,
-                                                                       std::string host) {
+                                                                       std::string host,
+                                                                       base::Duration note_every) {
   ASSIGN_OR_RETURN(WriterKeys keys, LoadWriterKeys(backups.env(), backups.config()));
   ASSIGN_OR_RETURN(std::string writer, WriterId(backups.env(), backups.config().state_dir));
-  std::unique_ptr<VerdictRecorder> recorder(
-      new VerdictRecorder(backups, std::move(host), std::move(writer), std::move(keys)));
+  std::unique_ptr<VerdictRecorder> recorder(new VerdictRecorder(
+      backups, std::move(host), std::move(writer), std::move(keys), note_every));
   recorder->LoadUndelivered();
   return recorder;
 }
@@ -86,29 +89,32 @@ void VerdictRecorder::Note(NotedVerdict verdict) {
   const catalog::Time now = backups_.env().clock.Wall();
 
   bool changed = true;
-  if (open_ == nullptr || now < open_->to() || now - open_->to() > kNotePauseMax) {
+  if (open_ == nullptr || now < open_->to() || now - open_->to() > kPauseInDiaryMax) {
     Begin(now);
   } else {
     VerdictSpan& last = open_->spans.back();
-    last.to = now;
+    const bool paused = now - last.to > note_every_ + kNoteLateMax;
     changed = !std::ranges::equal(last.causes, verdict.causes, {}, &Cause::kind, &Cause::kind);
-    if (!changed && last.worst_rpo.has_value())
+    if (!paused && !(changed && last.causes.empty())) last.to = now;
+    if (!paused && !changed && last.worst_rpo.has_value())
       last.worst_rpo = std::max(last.worst_rpo, verdict.rpo);
     const bool new_timeline = !open_->timeline.empty() && open_->timeline != verdict.timeline;
-    if (new_timeline || changed || BeginsNewPeriod(last, now) ||
+    if (new_timeline || paused || changed || BeginsNewPeriod(last, now) ||
         last.worst_rpo.has_value() != verdict.rpo.has_value()) {
+      const catalog::Time from = paused ? now : last.to;
       // No span lasts over a day, so the diary ends within kDiaryLastsMax.
       const bool full = open_->spans.size() == kSpansOfDiaryMax ||
                         now - open_->from() > kDiaryLastsMax - std::chrono::hours(25);
       if (new_timeline || full) {
-        Begin(now);
+        Begin(from);
       } else {
-        open_->spans.push_back({.from = now, .to = now});
+        open_->spans.push_back({.from = from});
       }
     }
   }
   VerdictSpan& span = open_->spans.back();
-  CHECK(span.to == now);
+  CHECK(span.from <= now);
+  span.to = now;
   span.worst_rpo = std::max(span.worst_rpo, verdict.rpo);
   span.causes = std::move(verdict.causes);
   open_->timeline = std::move(verdict.timeline);

@@ -29,11 +29,14 @@ struct NotedVerdict {
 
 class VerdictRecorder {
  public:
-  // Takes up what an earlier process could not deliver. Makes no connection.
+  // Takes up what an earlier process could not deliver. Makes no connection. `note_every` is the
+  // usual time between two calls of Note().
   static absl::StatusOr<std::unique_ptr<VerdictRecorder>> Open(const Repository& backups,
-                                                               std::string host);
+                                                               std::string host,
+                                                               base::Duration note_every);
 
-  // The verdict as it is now. Of a pause of more than a minute between two calls nothing is said.
+  // The verdict as it is now. Nothing is said of the time before a call that is some seconds
+  // late: the daemon may have been frozen. A risk counts from the call before the one that has it.
   void Note(NotedVerdict verdict);
   // The daemon ends. Later verdicts are ignored.
   void Stop();
@@ -59,9 +62,11 @@ class VerdictRecorder {
     bool failing = false;
   };
 
-  VerdictRecorder(const Repository& backups, std::string host, std::string writer, WriterKeys keys)
+  VerdictRecorder(const Repository& backups, std::string host, std::string writer, WriterKeys keys,
+                  base::Duration note_every)
       : backups_(backups),
         host_(std::move(host)),
+        note_every_(note_every),
         keys_(std::move(keys)),
         writer_(std::move(writer)) {}
 
@@ -74,6 +79,7 @@ class VerdictRecorder {
 
   const Repository backups_;
   const std::string host_;
+  const base::Duration note_every_;
   const WriterKeys keys_;
 
   base::Mutex file_mutex_;  // before mutex_

@@ -55,7 +55,7 @@ class VerdictRecorderTest : public testing::Test, public Backends {
     return Repository::Of({files_, clock_, random_, this}, config_, config_.clusters[0]);
   }
   void Start() {
-    ASSERT_OK_AND_ASSIGN(recorder_, VerdictRecorder::Open(backups(), "node1"));
+    ASSERT_OK_AND_ASSIGN(recorder_, VerdictRecorder::Open(backups(), "node1", kVerdictEvery));
     recorder_->Note({});
   }
   absl::Status Step(base::Duration after, bool at_risk = false) {
@@ -69,7 +69,9 @@ class VerdictRecorderTest : public testing::Test, public Backends {
     EXPECT_THAT(records.failures, testing::IsEmpty());
     base::Duration total{0};
     for (const KeeperRecord& keeper : records.keepers) {
-      for (const Diary& diary : keeper.diaries) total += diary.to() - diary.from();
+      for (const Diary& diary : keeper.diaries) {
+        for (const VerdictSpan& span : diary.spans) total += span.to - span.from;
+      }
     }
     return total;
   }
@@ -129,6 +131,7 @@ TEST_F(VerdictRecorderTest, WhatAStoreMissedSurvivesACrashAtAnyChange) {
 
 TEST_F(VerdictRecorderTest, NothingIsSaidOfAPauseOrAStepOfTheClock) {
   ASSERT_OK(Step(minutes(1)));
+  ASSERT_OK(Step(seconds(63)));
   ASSERT_OK(Step(hours(1)));
   clock_.SetAhead(hours(24));
   ASSERT_OK(Step(minutes(1)));
