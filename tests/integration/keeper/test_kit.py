@@ -8,7 +8,8 @@ import subprocess
 import pytest
 from engram_testing import BIN, ROOT
 from harness.ssh_hosts import KEEPER as CONFIG_DIR
-from rig import HOLE, KEY, UNREACHABLE, UNSAFE, USAGE
+from kit_site import opens
+from rig import HOLE, KEEPER, KEY, UNREACHABLE, UNSAFE, USAGE
 from test_first_start import host, s3  # noqa: F401
 from test_recover import check_whole, move, new_plane  # noqa: F401
 
@@ -87,15 +88,20 @@ def test_init_replaces_no_kit_and_leaves_out_an_identity_that_it_lacks(host):
     host.assert_restores("--kit", second["recovery_kit"], "--identity", host.r.keeper.recovery)
 
 
-@pytest.mark.slow
-def test_a_kit_recovers_on_new_hosts_and_is_renewed(new_plane):
-    """The first kit is written as docs/keeper/kit.md says for keepers that have none."""
-    plane = new_plane().create(keeper_pods=True)
+def write_kit_by_hand(plane):
+    """As docs/keeper/kit.md says for keepers that have none. The plane's commands use it from then on."""
     script = (ROOT / "docs/keeper/kit.md").read_text().split("```sh\n")[1].split("```")[0]
     subprocess.run(["sh", "-ec", script], cwd=plane.folder, check=True,
                    env={"CLUSTER": "prod", "STORE": f"{plane.folder}/store", "SIGNER": plane.keys.signer, "IDENTITY": plane.keys.recovery})
     kit, with_keys = plane.folder / "recovery-kit", plane.command
     plane.command = lambda *words: [word for word in with_keys(f"--kit={kit}", *words) if not word.startswith(("--store", "--identity", "--trusted"))]
+    return kit
+
+
+@pytest.mark.slow
+def test_a_kit_recovers_on_new_hosts_and_is_renewed(new_plane):
+    plane = new_plane().create(keeper_pods=True)
+    kit = write_kit_by_hand(plane)
     plane.put("/backed-up")
     plane.back_up()
     flags = [move(plane, old.wipe()) for old in list(plane.members)]
@@ -112,6 +118,28 @@ def test_a_kit_recovers_on_new_hosts_and_is_renewed(new_plane):
     assert "recovery_kit" not in plane.recover()
     check_whole(plane.members, ["/backed-up", "/later"])
     assert not plane.members[0].path(f"{CONFIG_DIR}/recovery-kit").exists()
+
+
+def test_a_kit_that_signs_stays_valid_through_a_total_loss(new_plane):
+    plane = new_plane().create(names=("m1",))
+    kit = write_kit_by_hand(plane)
+    plane.put("/backed-up")
+    plane.back_up()
+    (old,) = plane.members
+    old.write("/root/recovery-kit", kit.read_text())
+    old.sh("chmod 600 /root/recovery-kit; systemctl stop engram-keeper")
+    old.sh(f"engram-keeper keys upgrade --kit /root/recovery-kit --keeper {CONFIG_DIR}/keeper.yaml --yes")
+    kit.write_text(old.path("/root/recovery-kit-2").read_text())
+    lost = shutil.copy(old.path(f"{CONFIG_DIR}/identity"), plane.folder / "lost")
+
+    done = plane.run("--yes", move(plane, old.wipe()))
+    assert done.returncode == 0 and "rewrap" not in done.stderr and "endorsed" not in done.stderr and not list(plane.folder.glob("recovery-kit-*")), done
+    (new,) = plane.members
+    assert new.sh("engram-keeper get /backed-up --at 2").strip() == "x"
+    plane.put("/later")
+    newest = json.loads(new.sh("engram-keeper backup -o json"))["name"]
+    assert opens(kit, plane.folder / "store", newest) and not opens(lost, plane.folder / "store", newest)
+    assert subprocess.check_output([KEEPER, "get", "/later", "--kit", kit], text=True, env={"TMPDIR": plane.folder}).strip() == "x"
 
 
 def test_a_snapshot_file_has_a_point_between_snapshots(new_rig):

@@ -15,12 +15,14 @@
 #include "maintenance/scratch.h"
 #include "ops/backups.h"
 #include "ops/command_target.h"
+#include "ops/recover_keys.h"
 #include "ops/recover_stores.h"
 #include "recover/checks.h"
 #include "recover/inspect.h"
 #include "recover/quota.h"
 #include "recover/scripts.h"
 #include "repository/audit.h"
+#include "repository/keys_in_force.h"
 #include "repository/recoveries.h"
 #include "repository/store_setup.h"
 #include "restore/loss.h"
@@ -301,6 +303,11 @@ class RecoveryRun {
         [this, began] {
           RETURN_IF_ERROR(CheckOldClusterIsSilent(began));
           EndTimelines();
+          if (const absl::Status issued = IssueKeysToNewKeepers(context_, fleet_, &result_.plan);
+              !issued.ok()) {
+            context_.messages.Warn(
+                fmt::format("the kit has not endorsed the new keepers: {}", base::Message(issued)));
+          }
           return absl::OkStatus();
         },
         &plan);
@@ -355,7 +362,10 @@ class RecoveryRun {
   void FindNewSigners() {
     if (!backups_.ok()) return;
     std::vector<std::string> known;
-    for (const vault::VerifyingKey& key : backups_->keys().trusted) known.push_back(key.ToString());
+    // With those that the kit has endorsed meanwhile.
+    const repository::ReaderKeys keys =
+        repository::KeysInForce(*backups_).value_or(backups_->keys());
+    for (const vault::VerifyingKey& key : keys.trusted) known.push_back(key.ToString());
     for (const recover::Member& member : result_.plan.members) {
       const std::string signer = recover::SignerOf(member.files, member.setup);
       if (signer.empty() || std::ranges::count(known, signer) > 0) continue;

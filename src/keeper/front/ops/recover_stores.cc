@@ -257,6 +257,10 @@ recover::KeeperKeys NewKeeperKeys(const Context& context, const Backups* backups
       .signing_key =
           std::string(vault::SigningKey::Generate(context.env.random).ToSecret().view())};
   if (backups == nullptr) return keys;
+  // Without the keyring, which has the lost keepers' identity. The backups were opened with these.
+  const auto given = repository::LoadReaderKeys(context.env, context.config);
+  for (const vault::Identity& one : given.value_or(repository::ReaderKeys()).identities)
+    keys.held_recipients.insert(one.recipient().ToString());
   for (const vault::VerifyingKey& key : backups->keys().trusted) {
     // A configuration would trust a revoked key without its limit.
     if (!key.limited()) keys.trusted_signers.push_back(key.ToString());

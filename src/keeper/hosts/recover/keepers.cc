@@ -17,7 +17,7 @@
 namespace recover {
 namespace {
 
-// The old recipients stay, and with them the recovery identity.
+// The first recipient was that of the lost keepers, unless the operator holds it. The others stay.
 absl::StatusOr<std::string> ConfigWithNewKeys(const std::string& text, const config::Config& old,
                                               const KeeperKeys& keys) {
   ASSIGN_OR_RETURN(nlohmann::json document, ParseDocument(text));
@@ -28,6 +28,9 @@ absl::StatusOr<std::string> ConfigWithNewKeys(const std::string& text, const con
   document["trusted_signers"] = signers;
   if (!old.encryption.none() && !old.encryption.identity_file.empty()) {
     std::vector<std::string> recipients = old.encryption.recipients;
+    const auto is_held = [&](const std::string& one) { return keys.held_recipients.contains(one); };
+    if (!is_held(recipients.front()) && std::ranges::any_of(recipients, is_held))
+      recipients.erase(recipients.begin());
     recipients.insert(recipients.begin(), keys.recipient);
     document["encryption"]["recipients"] = recipients;
   }
@@ -40,7 +43,8 @@ absl::StatusOr<std::string> WithKeysOf(const std::string& text, const config::Co
   if (own.encryption.identity_file.empty()) current.encryption.identity_file.clear();
   if (current.encryption.none()) current.encryption = own.encryption;
   const auto keys = [](const config::Config& one) {
-    return std::tie(one.encryption, one.signing_key_file, one.trusted_signers, one.revoked_signers);
+    return std::tie(one.encryption, one.signing_key_file, one.trusted_signers, one.revoked_signers,
+                    one.kit_signer);
   };
   if (keys(own) == keys(current)) return text;
   ASSIGN_OR_RETURN(nlohmann::json document, ParseDocument(text));
@@ -51,6 +55,8 @@ absl::StatusOr<std::string> WithKeysOf(const std::string& text, const config::Co
   document["signing_key_file"] = current.signing_key_file;
   document["trusted_signers"] = current.trusted_signers;
   document["revoked_signers"] = current.revoked_signers;
+  document["kit_signer"] = current.kit_signer;
+  if (current.kit_signer.empty()) document.erase("kit_signer");
   return DocumentText(document, text);
 }
 

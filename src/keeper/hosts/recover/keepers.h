@@ -19,6 +19,7 @@ struct KeeperKeys {
   std::string identity, recipient;  // the text of a new key file, and its public key
   std::string signing_key;
   std::vector<std::string> trusted_signers;  // of the backups so far
+  std::set<std::string> held_recipients;     // of the operator's identities
   // The operator's access key and its secret as lines of a profile, by bucket.
   std::map<std::string, std::string> bucket_credentials;
 };
