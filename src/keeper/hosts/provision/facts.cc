@@ -2,6 +2,8 @@
 
 #include <fmt/format.h>
 
+#include "provision/images_function.h"
+
 namespace provision {
 namespace {
 
@@ -16,9 +18,6 @@ daemons() {
     fi
   done
 }
-runtime=$(cat /var/lib/kubelet/kubeadm-flags.env /var/lib/kubelet/instance-config.yaml /var/lib/kubelet/config.yaml 2>/dev/null |
-  sed -n 's,.*\(container-runtime-endpoint=\|containerRuntimeEndpoint: *\)"*unix://\([^ "]*\).*,\2,p' | head -n 1)
-images() { ctr ${runtime:+--address "$runtime"} -n k8s.io images "$@"; }
 )sh";
 
 constexpr char kInstallFacts[] =
@@ -38,7 +37,9 @@ if [ -n "$(daemons)" ] && [ ! -e "$mark" ]; then fact keeper_current 1; fi
 
 }  // namespace
 
-std::string HostFunctions() { return fmt::format("mark={}\n{}", kRestartMark, kHostFunctions); }
+std::string HostFunctions() {
+  return fmt::format("mark={}\n{}{}", kRestartMark, kHostFunctions, kImagesFunction);
+}
 
 std::string FactsScript() { return HostFunctions() + kInstallFacts; }
 

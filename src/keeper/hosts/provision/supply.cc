@@ -8,6 +8,7 @@
 
 #include "base/status.h"
 #include "engine/remote.h"
+#include "provision/images_function.h"
 
 namespace provision {
 namespace {
@@ -45,7 +46,7 @@ if [ ! -d "$folder" ]; then
   mv -T "$folder.new" "$folder"
 fi
 mkdir -p /usr/local/bin
-if [ "$restart" = 1 ]; then : >"$mark"; fi
+if [ -n "$mark" ]; then : >"$mark"; fi
 earlier=$(readlink -f /opt/engram)
 if [ -d /opt/engram ] && [ ! -L /opt/engram ]; then
   earlier=/opt/engram-before-${folder#/opt/engram-}
@@ -70,7 +71,7 @@ std::string IncomingPath(const std::string& path) {
 absl::Status AddImageTasks(const Image& image, const engine::Node& node, engine::Step* step,
                            engine::Plan* plan) {
   const bool has_containerd = node.host.facts.contains("containerd");
-  const std::string head = fmt::format("image={}\n{}", Quote(image.name), HostFunctions());
+  const std::string head = fmt::format("image={}\n{}", Quote(image.name), kImagesFunction);
   if (image.path.empty()) {
     if (!has_containerd && !node.host.facts.contains("crictl"))
       return NodeLacks(node, "it needs crictl, or ctr and a running containerd, to pull an image");
@@ -168,8 +169,8 @@ absl::Status BringPrograms(const Release& release, std::span<const engine::Node>
     step.tasks.push_back(
         {node.name, node.destination,
          engine::Script{fmt::format(
-             "archive={} folder={} restart={:d}\n{}{}", Quote(to), Quote(ProgramsFolder(tarball)),
-             node.setup.keeper == engine::Service::kUnit, HostFunctions(), kUnpackPrograms)},
+             "archive={} folder={} mark={}\n{}", Quote(to), Quote(ProgramsFolder(tarball)),
+             node.setup.keeper == engine::Service::kUnit ? kRestartMark : "", kUnpackPrograms)},
          "has the programs"});
     plan->room.push_back({node.destination, "/opt", tarball.bytes});
     names.push_back(node.name);
