@@ -52,6 +52,7 @@ def read_tool(program: Path, words: list[str]) -> Command:
     command = Command(words, text.strip(), usage.strip(), parse_tool_flags(flags if words else output_of(program, "options")))
     if usage.endswith("[command]"):
         names = re.findall(r"^  ([a-z][\w-]*) ", listing, re.M)
+        names += [name for line in re.findall(r"^  [A-Z][^:\n]*: +(.*)", listing, re.M) for name in line.split(", ")]  # "More commands"
         command.commands = [read_tool(program, [*words, name]) for name in names if name != "help"]
     return command
 

@@ -6,6 +6,7 @@ import http.client
 import json
 import os
 import random
+import re
 import shutil
 import signal
 import socket
@@ -66,6 +67,13 @@ def wait_for(what, condition, seconds=60):
             return value
         time.sleep(0.02)
     raise AssertionError(f"waited {seconds} s for: {what}")
+
+
+def commands_in_help(text):
+    """The commands that a help text lists with their summaries, and then those that it only names."""
+    listing = text.partition("[command]\n")[2].partition("\nFlags:\n")[0]
+    named = re.findall(r"^  [A-Z][^:\n]*: +(.*)", listing, re.M)
+    return re.findall(r"^  ([a-z][a-z-]*) ", listing, re.M) + [name for line in named for name in line.split(", ")]
 
 
 def pause(process):

@@ -83,14 +83,22 @@ void DescribeCommands(const Command& command, std::string* out) {
   }
   std::sort(sorted.begin(), sorted.end(),
             [](const Command* a, const Command* b) { return a->name < b->name; });
+  std::string more;
   for (const std::string_view group : groups) {
-    *out += fmt::format("\n{}\n", group.empty() ? "Available Commands:" : group);
+    std::string lines, names;
     for (const Command* sub : sorted) {
-      if (sub->group == group) {
-        *out += fmt::format("  {:<{}} {}\n", sub->name, width, sub->summary);
+      if (sub->group != group) continue;
+      if (sub->only_named) {
+        names += fmt::format("{}{}", names.empty() ? "" : ", ", sub->name);
+      } else {
+        lines += fmt::format("  {:<{}} {}\n", sub->name, width, sub->summary);
       }
     }
+    if (!lines.empty())
+      *out += fmt::format("\n{}\n{}", group.empty() ? "Available Commands:" : group, lines);
+    if (!names.empty()) more += fmt::format("  {:<18} {}\n", group, names);
   }
+  if (!more.empty()) *out += "\nMore commands:\n" + more;
 }
 
 constexpr FlagSpec kHelpFlag[] = {

@@ -31,6 +31,7 @@ struct Command {
   std::string_view usage;         // of its words: "[options] <key> [range_end]"
   std::string_view summary;       // one line
   std::string_view group = {};    // heading in the root's help
+  bool only_named = false;        // there: under "More commands", without its summary
   std::string_view details = {};  // longer text of its own help; empty: the summary
   std::span<const FlagSpec> flags = {};
   // Flags that subcommands have too.

@@ -15,7 +15,7 @@ import subprocess
 from pathlib import Path
 
 import pytest
-from engram_testing import BIN, ROOT, b64, free_port, running
+from engram_testing import BIN, ROOT, b64, commands_in_help, free_port, running
 
 PAGES = sorted(str(path.relative_to(ROOT)) for pattern in ("*.md", "docs/**/*.md", "src/**/README.md", "bench/README.md", "tests/*.md", "tests/**/README.md")
                for path in ROOT.glob(pattern) if "node_modules" not in path.parts)
@@ -222,12 +222,12 @@ def unknown_words(program, words):
             takes_value = "=" not in word
         elif takes_value:
             takes_value = False
-        elif re.fullmatch(r"[a-z][a-z-]*", word) and (listing := re.search(r"\[command\].*", help_of(program, *command, "--help"), re.S)):
+        elif re.fullmatch(r"[a-z][a-z-]*", word) and (listing := commands_in_help(help_of(program, *command, "--help"))):
             # A command may be abbreviated.
-            listed = re.search(rf"^  ({word}[a-z-]*) ", listing[0], re.M)
+            listed = sorted(name for name in listing if name.startswith(word))
             if not listed:
                 return [word]
-            command.append(listed[1])
+            command.append(listed[0])
     known = "".join(help_of(program, *command[:depth], "--help") for depth in range(len(command) + 1))
     if program != "engram":
         known += help_of(program, "options")

@@ -11,6 +11,7 @@ import re
 import signal
 import subprocess
 
+from engram_testing import commands_in_help
 from rig import ENGRAM, KEEPER, ROOT, wait_for
 from test_golden_store import golden  # noqa: F401
 
@@ -39,7 +40,7 @@ def flags_below(*command):
         flags.add(" ".join(filter(None, [short, name, kind, default and f"= {default[1]}"])))
     found = {" ".join(command): flags}
     if not command or "[command]\n\nAvailable" in text:
-        for below in re.findall(r"^  ([a-z]+)  +[A-Z]", text, re.M):
+        for below in commands_in_help(text):
             if below != "help":
                 found |= flags_below(*command, below)
     return found
