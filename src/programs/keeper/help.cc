@@ -30,6 +30,8 @@ constexpr std::string_view kExamples[] = {
     "windows",
     "plan --to 02:14 --out plan.json",
     "apply --plan plan.json --name node1",
+    "protect --host node1 --store s3://backups/prod --name prod",
+    "protect --host node1 --store s3://backups/search --name search --kit recovery-kit",
     "init --endpoints 127.0.0.1:2379 --store /mnt/backups",
     "init --store s3://backups/prod --static-pod",
     "switch prod --kit recovery-kit --to engram",

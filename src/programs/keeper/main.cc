@@ -15,6 +15,7 @@
 #include "commands.h"
 #include "config/keys.h"
 #include "help.h"
+#include "protect.h"
 #include "rotate.h"
 #include "source.h"
 
@@ -69,26 +70,31 @@ Command RootCommand() {
       .summary = "Verified backups and point-in-time restores for etcd and Engram clusters.",
       .details =
           "Verified backups and point-in-time restores for etcd and Engram clusters.\n\n"
-          "Start with `init`. From then on, `status` says whether all is well, and what to "
-          "run if not.",
+          "Start with `protect`, or with `init` on a single host.\nFrom then on, `status` says "
+          "whether all is well, and what to run if not.",
       .persistent_flags = kGlobalFlags};
+  bool only_named = false;
   const auto add = [&](std::string_view group, std::vector<Command> commands) {
-    for (Command& command : commands) root.commands.emplace_back(std::move(command)).group = group;
+    for (Command& command : commands) {
+      command.group = group;
+      command.only_named = only_named;
+      root.commands.push_back(std::move(command));
+    }
   };
-  add("Every day:",
-      {StatusCommand(), ReportCommand(), ChangesCommand(), BackupCommand(), UiCommand()});
+  add("Set up and change:", {ProtectCommand(), SwitchCommand(), KeysCommand(), StoreCommand()});
+  add("Every day:", {StatusCommand(), ChangesCommand(), BackupCommand(), UiCommand()});
   add("Get something back:",
-      {UndeleteCommand(), RecoverCommand(), RestoreCommand(), WindowsCommand()});
-  add("Set up:", {InitCommand(), SwitchCommand(), RunCommand(), CheckCommand(), ImportCommand(),
-                  KeysCommand(), StoreCommand()});
+      {UndeleteCommand(), RecoverCommand(), RestoreCommand(), HistoryCommand()});
+  only_named = true;
   add("Read the past:",
-      {HistoryCommand(), GetCommand(), DiffCommand(), ExportCommand(), SandboxCommand()});
-  add("Test and repair backups:",
-      {VerifyCommand(), DrillCommand(), RepairCommand(), CopyCommand()});
+      {WindowsCommand(), GetCommand(), DiffCommand(), ExportCommand(), SandboxCommand()});
+  add("Test and repair:", {VerifyCommand(), DrillCommand(), RepairCommand(), CopyCommand()});
   add("Manage backups:", {ListCommand(), DescribeCommand(), KeepCommand(), AnnotateCommand(),
-                          AcceptCommand(), RetireCommand(), PruneCommand(), AuditCommand()});
+                          AcceptCommand(), RetireCommand(), PruneCommand(), ImportCommand()});
+  add("For auditors:", {ReportCommand(), AuditCommand()});
+  add("Set up by hand:", {InitCommand(), RunCommand(), CheckCommand()});
   add("Recover by hand:", {PlanCommand(), ApplyCommand(), BundleCommand()});
-  add("About this program:",
+  add("This program:",
       {{.name = "version", .usage = "", .summary = "Print the version", .run = RunVersion},
        {.name = "options",
         .usage = "",

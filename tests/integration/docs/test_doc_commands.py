@@ -7,7 +7,7 @@ import subprocess
 
 import private_dns
 import pytest
-from engram_testing import ROOT, scratch, wait_for
+from engram_testing import ROOT, commands_in_help, scratch, wait_for
 from manual_host import manual_host
 from rig import spawn
 from test_docs import FENCE, PAGES, REFERENCE_PAGES, code_spans, help_of, read, unknown_words
@@ -99,7 +99,7 @@ def help_examples(*words):
     """Of this command of the keeper, or of all below it."""
     text = help_of("engram-keeper", *words, "--help")
     before, _, usage = text.partition("Usage:")
-    if below := re.findall(r"^  ([a-z]+) +[A-Z]", usage, re.M):
+    if below := commands_in_help(text):
         return [example for name in below for example in help_examples(*words, name)]
     examples = re.findall(r"^  (engram-keeper .*)", before, re.M)
     assert examples, f"{words} has no example"
@@ -113,11 +113,18 @@ def test_each_command_of_the_keeper_has_an_example_with_its_own_flags():
     assert [example for example in examples if "help" not in example and unknown_words("engram-keeper", shlex.split(example)[1:])] == []
 
 
+def test_the_keepers_first_screen_explains_twelve_commands_and_names_the_others():
+    text = help_of("engram-keeper", "--help")
+    explained = commands_in_help(text.partition("More commands:")[0])
+    assert len(explained) <= 12 and {"protect", "status", "recover"} <= set(explained)
+    assert len(text.splitlines()) <= 40 and {"init", "plan", "prune"} <= set(commands_in_help(text)) - set(explained)
+
+
 def help_scenario(resolver):
     """`recover`, `apply` and a static pod need nodes: test_recover.py, test_runbook.py and test_nodes.py have those."""
     with manual_host(resolver) as host:
         for command in sorted(help_examples(), key=lambda example: " init " in example):
-            if not re.search(r" (recover|switch|apply|--static-pod)( |$)", command):
+            if not re.search(r" (protect|recover|switch|apply|--static-pod)( |$)", command):
                 with host.ready_for(command) as (filled_in, cwd):
                     run(filled_in, cwd, host.env, 120)
 

@@ -4,7 +4,7 @@ import re
 import signal
 import subprocess
 
-from engram_testing import BIN, ENGRAM, ROOT, free_port, running, scratch, wait_for
+from engram_testing import BIN, ENGRAM, ROOT, commands_in_help, free_port, running, scratch, wait_for
 
 PAGES = ["README.md", "docs/operations.md", "docs/monitoring.md"]
 KEEPER_PAGES = ["docs/keeper/README.md", "docs/keeper/commands.md", "docs/keeper/configuration.md", "docs/keeper/formats.md", "docs/keeper/disasters.md",
@@ -69,7 +69,7 @@ def known_flags():
     return set(re.findall(r"--([a-z][a-z0-9-]+)", out))
 
 
-KEEPER_COMMANDS = [[], ["init"], ["run"], ["backup"], ["list"], ["describe"], ["windows"], ["status"], ["verify"], ["check"], ["restore"], ["plan"], ["apply"],
+KEEPER_COMMANDS = [[], ["protect"], ["init"], ["run"], ["backup"], ["list"], ["describe"], ["windows"], ["status"], ["verify"], ["check"], ["restore"], ["plan"], ["apply"],
                    ["recover"], ["drill", "run"], ["drill", "history"], ["bundle", "take"], ["bundle", "check"], ["bundle", "extract"], ["history"], ["get"], ["diff"],
                    ["export"], ["changes"], ["ui"], ["sandbox"], ["keep"], ["annotate"], ["prune"], ["copy"], ["keys", "generate"], ["keys", "list"],
                    ["switch"], ["undelete"], ["repair"], ["audit"], ["options"]]
@@ -95,7 +95,7 @@ def test_the_keepers_pages_name_what_exists():
     for flag in known - {"config", "output", "help"}:
         assert f"--{flag}" in text["docs/keeper/commands.md"], f"commands.md does not explain --{flag}"
     help_text = subprocess.run([f"{BIN}/engram-keeper"], capture_output=True, text=True).stdout
-    for command in re.findall(r"^  ([a-z]+) +[A-Z]", help_text, re.M):
+    for command in commands_in_help(help_text):
         if command not in ("help", "options", "version"):
             assert f"`{command}" in text["docs/keeper/commands.md"] or f"**`{command}" in text["docs/keeper/commands.md"], f"commands.md has no {command}"
     keys = set(re.findall(r"(?:Text|Path|Time|Size|Rate|Number|Flag|Share|Get|RequiredText|Texts|SecretOf)\(\s*\"([a-z0-9_]+)\"",

@@ -30,7 +30,6 @@
 namespace ops {
 namespace {
 
-constexpr char kDefaultImage[] = "localhost/engram/etcd:3.7.3-engram." ENGRAM_VERSION;
 constexpr base::Duration kStoreIdTimeout = std::chrono::minutes(1);
 
 // The image that has the keeper, from the same registry and of the same version as the member's.
@@ -42,7 +41,7 @@ std::string KeeperImageFor(std::string member) {
   }
   const bool has_keeper = member.find("engram") != std::string::npos &&
                           member.find("engram-server/") == std::string::npos;
-  return has_keeper ? member : kDefaultImage;
+  return has_keeper ? member : DefaultImage();
 }
 
 // Empty if `init` writes none.
@@ -262,6 +261,8 @@ absl::Status WriteDaemonFile(repository::Environment env, const InitRequest& req
 }
 
 }  // namespace
+
+std::string DefaultImage() { return "localhost/engram/etcd:3.7.3-engram." ENGRAM_VERSION; }
 
 absl::StatusOr<InitResult> Init(repository::Environment env, InitRequest request) {
   const std::string dir = AbsolutePath(request.dir);

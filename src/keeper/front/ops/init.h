@@ -18,6 +18,9 @@ namespace ops {
 
 inline constexpr std::string_view kDefaultConfigDir = "/etc/engram-keeper";
 
+// The name under which this release's image is built.
+std::string DefaultImage();
+
 enum class Daemon { kByHand, kStaticPod, kUnit };
 
 struct InitRequest {
