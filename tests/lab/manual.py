@@ -1,4 +1,4 @@
-"""The steps of docs/kubeadm.md, as printed."""
+"""The steps of docs/kubeadm-by-hand.md, as printed."""
 import json
 import shlex
 import time
@@ -10,8 +10,8 @@ from harness.lab.cluster import ETCDCTL, PATIENCE_SECONDS
 from harness.lab.keepers import Keepers
 from test_docs import blocks
 
-VARIABLES, CHECK_MEMBERS, INIT, AWAIT_PROTECTED, CHANGE, AWAIT_ENGRAM, CHANGE_BACK = blocks("docs/kubeadm.md", "bash")
-(KUBEADM_KEYS,) = blocks("docs/kubeadm.md", "yaml")
+VARIABLES, CHECK_MEMBERS, INIT, AWAIT_PROTECTED, CHANGE, AWAIT_ENGRAM, CHANGE_BACK = blocks("docs/kubeadm-by-hand.md", "bash")
+(KUBEADM_KEYS,) = blocks("docs/kubeadm-by-hand.md", "yaml")
 
 
 def start_the_keepers(lab):

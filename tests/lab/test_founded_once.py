@@ -1,4 +1,4 @@
-"""With the settings of docs/kubeadm.md, a wiped first member never serves an empty store, and its cluster record adds no step to any procedure."""
+"""With the settings of docs/kubeadm-by-hand.md, a wiped first member never serves an empty store, and its cluster record adds no step to any procedure."""
 import contextlib
 import json
 import shutil

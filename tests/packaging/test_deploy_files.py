@@ -37,7 +37,7 @@ def test_pods_and_pages_name_the_current_image():
     assert len(MEMBERS) == 4
     for manifest in [*MEMBERS, DEPLOY / "keeper/engram-keeper.yaml"]:
         assert container_of(manifest)["image"] == f"localhost/engram/etcd:{tag}", manifest
-    assert set(re.findall(r"[\d.]+-engram\.[\d.]+", (ROOT / "docs/kubeadm.md").read_text())) == {tag}
+    assert set(re.findall(r"[\d.]+-engram\.[\d.]+", (ROOT / "docs/kubeadm-by-hand.md").read_text())) == {tag}
 
 
 @pytest.mark.parametrize("manifest", MEMBERS, ids=lambda path: path.stem)

@@ -171,7 +171,7 @@ def test_the_keepers_pod_protects_the_single_members_pod(image, server_image, ku
 
 def test_the_manifest_that_kubeadm_writes_for_the_image_starts(image, dist, kubeadm, new_machine):
     node = new_machine()
-    documented = yaml.safe_load(re.search(r"^```yaml\n(.*?)^```", (ROOT / "docs/kubeadm.md").read_text(), re.M | re.S)[1])
+    documented = yaml.safe_load(re.search(r"^```yaml\n(.*?)^```", (ROOT / "docs/kubeadm-by-hand.md").read_text(), re.M | re.S)[1])
     manifest = run_kubeadm(kubeadm, node, documented)
     # kubeadm 1.34 writes this flag only if it reads the tag as etcd 3.6 or later.
     assert "--feature-gates=InitialCorruptCheck=true" in manifest
@@ -194,9 +194,9 @@ def test_a_kubeadm_node_moves_from_etcd_and_back_as_documented(image, dist, kube
         assert name == reference_of(dist) or name.startswith("registry.k8s.io/etcd:"), name
         return Pod(debian, manifest, image if name == reference_of(dist) else stock, addresses).wait_for_probes()
 
-    variables, preflight = blocks_of("docs/kubeadm.md", "Before you start")
-    change_image, check = blocks_of("docs/kubeadm.md", "Move to Engram")
-    (change_back,) = blocks_of("docs/kubeadm.md", "Move back to etcd")
+    variables, preflight = blocks_of("docs/kubeadm-by-hand.md", "Before you start")
+    change_image, check = blocks_of("docs/kubeadm-by-hand.md", "Move to Engram")
+    (change_back,) = blocks_of("docs/kubeadm-by-hand.md", "Move back to etcd")
     variables += "export ETCDCTL_DIAL_TIMEOUT=60s\n"
 
     run_kubeadm(kubeadm, debian)

@@ -1,4 +1,4 @@
-"""A keeper on each node of the lab, set up as docs/kubeadm.md says: `init` on the first, and the command that it prints on the others."""
+"""A keeper on each node of the lab, set up as docs/kubeadm-by-hand.md says: `init` on the first, and the command that it prints on the others."""
 import json
 import shlex
 
