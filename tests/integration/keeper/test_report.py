@@ -13,7 +13,8 @@ from browser import chromium, screenshot, watched_page
 from bucket_rig import isolated_environment
 from harness.store_relay import StoreRelay
 from past_fleet import AT_RISK, DAY, HOUR, PROTECTED, UNKNOWN, PastFleet, rfc3339
-from rig import DAMAGED, KEY, UNREACHABLE, USAGE, wait_for
+from rig import DAMAGED, KEY, UNPROVEN, UNREACHABLE, USAGE, wait_for
+from test_audit_copies import add_entries
 from test_clocks import Clock
 from versitygw import Versitygw
 
@@ -250,6 +251,29 @@ def test_the_time_in_which_the_daemon_was_frozen_is_not_protected(member, keeper
     assert seconds(keeper.json("status")[0]["keepers"][0]["at"]) > thawed
     [got] = keeper.json("report", f"--since=@{int(frozen) + 2}", f"--until=@{int(thawed)}")["clusters"]
     assert got["protected_seconds"] == 0 and got["unknown_seconds"] > 10
+
+
+def test_a_drill_that_fails_by_hand_is_a_risk_from_then_on(keeper):
+    keeper.start()
+    wait_for("the verdict", lambda: [one["state"] for one in keeper.json("status")[0]["keepers"]] == ["protected"])
+    keeper.fails(UNPROVEN, "drill", "run", "--server", shutil.which("false"))
+    failed = time.time()
+    wait_for("some more verdicts", lambda: time.time() > failed + 4)
+    keeper.stop()
+    [got] = keeper.json("report", f"--since=@{int(failed) + 1}")["clusters"]
+    assert got["protected_seconds"] == 0 and {cause["kind"] for one in got["at_risk"] for cause in one["causes"]} == {"drill_failed"}
+
+
+def test_a_missing_part_of_the_audit_log_makes_it_incomplete(keeper):
+    keeper.ok("backup")
+    add_entries(keeper, 250, "filler", at=time.strftime("%Y-%m-%dT%H:%M:", time.gmtime(time.time() - 120)) + "{:02}.{:09}Z")
+    keeper.ok("backup")
+    for part in keeper.objects(kind="prod=audit")[:2]:
+        shutil.move(part, keeper.folder / "kept")
+        assert "(incomplete)" in keeper.fails(DAMAGED, "report").out
+        assert "part of the audit log is missing" in keeper.fails(DAMAGED, "audit", "--stored").err
+        shutil.copy(keeper.folder / "kept", part)
+    keeper.ok("report")
 
 
 def test_records_are_kept_for_thirteen_months(new_rig):

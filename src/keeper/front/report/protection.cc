@@ -13,10 +13,10 @@ namespace {
 
 constexpr base::Duration kOneDay = std::chrono::days(1);
 
-// What one keeper said for a time, or that it said nothing.
+// What one keeper said for a time, or that it said nothing. Or that the last drill had failed.
 struct Statement {
   Period period;
-  const std::string* host = nullptr;
+  const std::string* host = nullptr;              // null: it is of a drill
   const repository::VerdictSpan* span = nullptr;  // null: it was silent
 };
 
@@ -37,12 +37,24 @@ void AddStatementsOf(const std::vector<repository::KeeperRecord>& keepers,
   add_silence(catalog::Time::max());
 }
 
-void AddCause(catalog::RiskKind kind, const std::string& text, const std::string& host,
+void AddFailedDrills(const std::vector<repository::RecordedDrill>& drills,
+                     std::vector<Statement>* statements) {
+  for (auto drill = drills.begin(); drill != drills.end(); ++drill) {
+    if (drill->passed) continue;
+    Period failed{drill->began + drill->rto, drill->began + drill->rto + kDrillLearnedWithin};
+    const auto next =
+        std::ranges::find(drill, drills.end(), true, &repository::RecordedDrill::passed);
+    if (next != drills.end()) failed.to = std::min(failed.to, next->began + next->rto);
+    statements->push_back({failed});
+  }
+}
+
+void AddCause(catalog::RiskKind kind, const std::string& text, const std::string* host,
               std::vector<RiskCause>* causes) {
   auto cause = std::ranges::find(*causes, kind, &RiskCause::kind);
   if (cause == causes->end()) cause = causes->insert(causes->end(), {.kind = kind});
   cause->text = text;
-  cause->keepers.insert(host);
+  if (host != nullptr) cause->keepers.insert(*host);
 }
 
 // `part` lies within the last day, and the statements hold for all of it.
@@ -73,23 +85,26 @@ void AddPart(const Period& part, const std::set<const Statement*>& statements, P
   TimeAtRisk& time = out->at_risk.back();
   time.period.to = part.to;
   for (const Statement* statement : statements) {
-    if (statement->span == nullptr) {
-      AddCause(catalog::RiskKind::kKeeperSilent, "the keeper is silent", *statement->host,
+    if (statement->host == nullptr) {
+      AddCause(catalog::RiskKind::kDrillFailed, "the last drill failed", nullptr, &time.causes);
+    } else if (statement->span == nullptr) {
+      AddCause(catalog::RiskKind::kKeeperSilent, "the keeper is silent", statement->host,
                &time.causes);
-      continue;
+    } else {
+      for (const repository::Cause& cause : statement->span->causes)
+        AddCause(cause.kind, cause.text, statement->host, &time.causes);
     }
-    for (const repository::Cause& cause : statement->span->causes)
-      AddCause(cause.kind, cause.text, *statement->host, &time.causes);
   }
 }
 
 }  // namespace
 
-Protection ProtectionIn(const Period& period,
-                        const std::vector<repository::KeeperRecord>& keepers) {
+Protection ProtectionIn(const Period& period, const std::vector<repository::KeeperRecord>& keepers,
+                        const std::vector<repository::RecordedDrill>& drills) {
   std::vector<Statement> statements;
   for (const repository::KeeperRecord& keeper : keepers)
     AddStatementsOf(keepers, keeper, &statements);
+  AddFailedDrills(drills, &statements);
 
   // The statements that begin or end at each time.
   std::map<catalog::Time, std::vector<const Statement*>> edges = {{period.to, {}}};

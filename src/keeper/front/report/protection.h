@@ -5,11 +5,13 @@
 // keeper that was furthest ahead. Pure function; any thread.
 #pragma once
 
+#include <chrono>
 #include <optional>
 #include <set>
 #include <string>
 #include <vector>
 
+#include "repository/drill_results.h"
 #include "repository/verdicts.h"
 
 namespace report {
@@ -47,6 +49,12 @@ struct Protection {
   std::vector<Day> days;
 };
 
-Protection ProtectionIn(const Period& period, const std::vector<repository::KeeperRecord>& keepers);
+// A daemon learns of a drill that it did not run only when it next reads the stores. For so long, a
+// drill that failed counts by its own record.
+inline constexpr base::Duration kDrillLearnedWithin = std::chrono::minutes(20);
+
+// `drills` are in order, and may begin before the period.
+Protection ProtectionIn(const Period& period, const std::vector<repository::KeeperRecord>& keepers,
+                        const std::vector<repository::RecordedDrill>& drills);
 
 }  // namespace report

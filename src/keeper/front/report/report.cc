@@ -24,6 +24,9 @@ constexpr base::Duration kPeriodMax = std::chrono::days(3653);
 // A command's audit entry follows the end of its recovery within so long.
 constexpr base::Duration kAuditedWithin = std::chrono::minutes(10);
 
+// A drill that began before the period may fail within it.
+constexpr base::Duration kDrillLastsMax = std::chrono::hours(24);
+
 bool IsIn(const Period& period, catalog::Time at) { return period.from <= at && at < period.to; }
 
 absl::StatusOr<catalog::Time> ParseBound(std::string_view flag, const std::string& typed,
@@ -34,12 +37,13 @@ absl::StatusOr<catalog::Time> ParseBound(std::string_view flag, const std::strin
   return *time;
 }
 
+// Also some outside the period.
 std::vector<repository::RecordedDrill> DrillsIn(const repository::RecordSource& source,
                                                 const Period& period,
                                                 const repository::KeeperRecords& verdicts,
                                                 std::vector<absl::Status>* problems) {
-  std::vector<repository::RecordedDrill> drills =
-      repository::ReadDrills(source, period.from, period.to, problems);
+  std::vector<repository::RecordedDrill> drills = repository::ReadDrills(
+      source, std::max(period.from - kDrillLastsMax, catalog::Time(0)), period.to, problems);
   std::vector<repository::FailedDrill> failed;
   for (const repository::KeeperRecord& keeper : verdicts.keepers) {
     for (const repository::Diary& diary : keeper.diaries)
@@ -55,7 +59,6 @@ std::vector<repository::RecordedDrill> DrillsIn(const repository::RecordSource& 
     if (std::ranges::none_of(drills, is_it))
       drills.push_back({.began = drill.began, .rto = drill.took});
   }
-  std::erase_if(drills, [&](const auto& drill) { return !IsIn(period, drill.began); });
   std::ranges::stable_sort(drills, {}, &repository::RecordedDrill::began);
   return drills;
 }
@@ -153,12 +156,11 @@ ClusterReport ReportOf(const ops::Context& context, const Period& period) {
   if (!source.ok()) {
     out.problems.push_back(ops::WithExit(ops::kKey, source.status()));
     out.outcome = out.problems.front();
-    out.protection = ProtectionIn(period, {});
+    out.protection = ProtectionIn(period, {}, {});
     return out;
   }
   const repository::KeeperRecords verdicts =
       repository::ReadVerdicts(*source, period.from, period.to);
-  out.protection = ProtectionIn(period, verdicts.keepers);
   out.problems = verdicts.unlisted;
   out.problems.insert(out.problems.end(), verdicts.failures.begin(), verdicts.failures.end());
   const bool any_listed = verdicts.unlisted.size() < source->stores.size();
@@ -166,6 +168,8 @@ ClusterReport ReportOf(const ops::Context& context, const Period& period) {
     out.drills = DrillsIn(*source, period, verdicts, &out.problems);
     out.restorations = RestorationsIn(*source, period, &out.problems);
   }
+  out.protection = ProtectionIn(period, verdicts.keepers, out.drills);
+  std::erase_if(out.drills, [&](const auto& drill) { return !IsIn(period, drill.began); });
   // A store that is down fails for each kind of record.
   std::set<std::string> said;
   std::erase_if(out.problems, [&](const absl::Status& problem) {

@@ -4,10 +4,12 @@
 #include <unistd.h>
 
 #include <algorithm>
+#include <charconv>
 #include <map>
 #include <nlohmann/json.hpp>
 #include <set>
 #include <span>
+#include <utility>
 
 #include "base/sha256.h"
 #include "base/status.h"
@@ -72,16 +74,18 @@ class AuditCopier {
   absl::Status CopyTo(const OpenedStore& store) const {
     ASSIGN_OR_RETURN(std::vector<AuditCopyName> others,
                      ListAuditCopies(repository_, store, writer_));
+    std::string last;  // the time and line of the copy before
     for (std::span rest = Unexpired(others); !rest.empty();) {
       const auto entries = rest.first(std::min(rest.size(), kEntriesPerCopy));
       rest = rest.subspan(entries.size());
       const AuditCopyName name = NameOf(entries.back());
       const std::string text = name.Text();
+      const std::string after = std::exchange(last, name.time + "-" + name.line);
       const bool stored =
           std::erase_if(others, [&](const auto& other) { return other.Text() == text; }) > 0;
       if (stored) continue;
       const std::string longer = AuditFolder(repository_) + text;
-      const absl::Status put = Put(*store.store, longer, entries);
+      const absl::Status put = Put(*store.store, longer, after, entries);
       if (absl::IsAlreadyExists(put)) continue;  // by another process, which does the rest
       RETURN_IF_ERROR(put);
       std::vector<std::string> shorter;
@@ -129,7 +133,7 @@ class AuditCopier {
     return names;
   }
 
-  absl::Status Put(stores::Store& store, const std::string& name,
+  absl::Status Put(stores::Store& store, const std::string& name, const std::string& after,
                    std::span<const AuditEntry> entries) const {
     const std::string host = HostName();
     std::string lines;
@@ -146,9 +150,9 @@ class AuditCopier {
     }
     ASSIGN_OR_RETURN(const std::string sealed,
                      SealText(lines, keys_.seal, repository_.env().random));
-    const std::string bytes = ledger::SignJson(
-        kAuditKind, name, {{"encrypted", !keys_.seal.recipients.empty()}, {"entries", sealed}},
-        keys_.signing);
+    nlohmann::json copy = {{"encrypted", !keys_.seal.recipients.empty()}, {"entries", sealed}};
+    if (!after.empty()) copy["after"] = after;
+    const std::string bytes = ledger::SignJson(kAuditKind, name, copy, keys_.signing);
     RETURN_IF_ERROR(store.Put(name, stores::BytesContent(bytes), repository_.Deadlines()()));
     return stores::VerifyObject(store, name, bytes.size(), base::Sha256(bytes),
                                 repository_.Deadlines()());
@@ -191,6 +195,30 @@ absl::StatusOr<std::vector<StoredAuditEntry>> OpenAuditCopy(const Record& record
         {.writer = record.name.substr(0, 16), .host = TextField(fields, "host"), .entry = *entry});
   }
   return entries;
+}
+
+// The copies that a later one follows and that no store lists, as "<writer>/<time>-<line>". One
+// that is over a year older than the newest may have expired.
+std::set<std::string> RemovedAuditCopies(const Records& records, const AuditWanted& wanted) {
+  std::set<std::string> listed;
+  std::string newest;
+  for (const auto& unread : records.unread) listed.insert(unread.first.substr(0, 50));
+  for (const Record& record : records.read) {
+    listed.insert(record.name.substr(0, 50));
+    newest = std::max(newest, record.name.substr(17, 16));
+  }
+  std::set<std::string> removed;
+  if (newest.empty()) return removed;
+  int year = 0;
+  std::from_chars(newest.data(), newest.data() + 4, year);
+  const std::string expected_from =
+      std::max(base::CompactUtc(wanted.since), fmt::format("{:04}{}", year - 1, newest.substr(4)));
+  for (const Record& record : records.read) {
+    const std::string after = TextField(ParseFlatJson(record.line), "after");
+    const std::string before = record.name.substr(0, 17) + after;
+    if (after >= expected_from && !listed.contains(before)) removed.insert(before);
+  }
+  return removed;
 }
 
 }  // namespace
@@ -238,6 +266,11 @@ StoredAudit ReadAuditCopies(const RecordSource& source, const AuditWanted& wante
   }
   for (const auto& [copy, outcome] : outcomes) {
     if (!outcome.ok()) audit.failures.push_back(outcome);
+  }
+  for (const std::string& removed : RemovedAuditCopies(records, wanted)) {
+    audit.failures.push_back(absl::DataLossError(fmt::format(
+        "{}{}{}: this part of the audit log is missing; `backup` on its host stores it again",
+        source.cluster, ledger::kAuditFolderEnding, removed)));
   }
   std::stable_sort(audit.entries.begin(), audit.entries.end(),
                    [](const auto& a, const auto& b) { return a.entry.at < b.entry.at; });
