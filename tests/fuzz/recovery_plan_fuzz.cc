@@ -9,15 +9,15 @@
 #include "engine/journal.h"
 #include "engine/scripts.h"
 #include "recover/journal.h"
+#include "recover/plan_file.h"
 #include "restore/members.h"
-#include "restore/recovery.h"
 
 extern "C" int LLVMFuzzerTestOneInput(const uint8_t* data, size_t size) {
   const std::string_view input(reinterpret_cast<const char*>(data), size);
   if (const auto members = restore::ParseMembers(input); members.ok()) {
-    CHECK(restore::PlanMembers(*members, {}, {}, {}).ok());
+    for (const auto& member : *members) CHECK(!member.peer_urls.empty());
   }
-  if (const auto plan = restore::ParsePlan(input); plan.ok()) CHECK(!plan->members.empty());
+  if (const auto plan = recover::ParsePlan(input); plan.ok()) CHECK(!plan->members.empty());
   if (const auto journal = recover::ParseJournal(input); journal.ok()) {
     CHECK(!journal->seats.empty());
   }

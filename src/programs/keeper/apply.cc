@@ -7,7 +7,7 @@
 
 #include "base/status.h"
 #include "commands.h"
-#include "restore/recovery.h"
+#include "recover/plan_file.h"
 #include "restoring.h"
 #include "text/escape.h"
 
@@ -33,7 +33,7 @@ constexpr FlagSpec kApplyFlags[] = {
 absl::StatusOr<std::string> ReadPlan(base::Files& files, const std::string& path) {
   if (path != "-") return base::ReadFile(files, path);
   // One byte too many, so that the parser reports the limit.
-  std::string json(restore::kPlanBytesMax + 1, '\0');
+  std::string json(recover::kPlanBytesMax + 1, '\0');
   json.resize(std::fread(json.data(), 1, json.size(), stdin));
   return json;
 }

@@ -10,7 +10,7 @@
 #include "commands.h"
 #include "ops/command_target.h"
 #include "ops/snapshot_file.h"
-#include "recover/runbook.h"
+#include "recover/by_hand.h"
 #include "restoring.h"
 #include "text/escape.h"
 
@@ -70,7 +70,7 @@ std::string PlanText(const restore::Plan& plan, const restore::Loss& loss) {
 std::string NextStepsText(const Invocation& invocation, const Session& session,
                           const restore::Plan& plan, const restore::Report& report) {
   const auto peer_urls = base::SplitAtCommas(report.peer_urls);
-  restore::MemberPlan member{.name = report.name,
+  engine::MemberSetup member{.name = report.name,
                              .peer_urls = {peer_urls.begin(), peer_urls.end()},
                              .data_dir = report.data_dir,
                              .wal_dir = invocation.flags->String("wal-dir")};

@@ -15,8 +15,8 @@
 #include "ops/host.h"
 #include "ops/point.h"
 #include "ops/survey.h"
+#include "recover/plan_file.h"
 #include "restore/destination.h"
-#include "restore/recovery.h"
 #include "text/format.h"
 
 namespace ops {
@@ -24,18 +24,18 @@ namespace {
 
 constexpr base::Duration kStoppedPollEvery = std::chrono::milliseconds(500);
 
-absl::StatusOr<restore::PlanFile> PlanOfRequest(const Context& context,
+absl::StatusOr<recover::PlanFile> PlanOfRequest(const Context& context,
                                                 const ApplyRequest& request) {
-  auto plan = restore::ParsePlan(request.plan_json);
-  if (plan.ok() && plan->agreement.cluster == context.cluster.name) return plan;
+  auto plan = recover::ParsePlan(request.plan_json);
+  if (plan.ok() && plan->restoration.cluster == context.cluster.name) return plan;
   return Failure(
       kUsage, fmt::format("{}: not a plan for {}: {}", request.plan_origin, context.cluster.name,
                           plan.ok() ? "it is for another cluster" : base::Message(plan.status())));
 }
 
-std::vector<std::string> PeerUrlsOf(const restore::PlanFile& plan) {
+std::vector<std::string> PeerUrlsOf(const recover::PlanFile& plan) {
   std::vector<std::string> urls;
-  for (const restore::MemberPlan& member : plan.members)
+  for (const engine::MemberSetup& member : plan.members)
     urls.insert(urls.end(), member.peer_urls.begin(), member.peer_urls.end());
   return urls;
 }
@@ -71,7 +71,7 @@ absl::Status WaitUntilStopped(const Context& context, base::Duration timeout,
 }
 
 // The old cluster may have gone on since the plan was made. The new one's backups do not count.
-absl::Status CheckBump(const catalog::Inventory& inventory, const restore::Agreement& agreed,
+absl::Status CheckBump(const catalog::Inventory& inventory, const recover::Restoration& agreed,
                        uint64_t new_cluster_id) {
   for (const catalog::Object& object : inventory.objects) {
     if (object.timeline.cluster_id == new_cluster_id || object.last_revision < agreed.bump_to)
@@ -86,8 +86,8 @@ absl::Status CheckBump(const catalog::Inventory& inventory, const restore::Agree
 
 absl::StatusOr<restore::Options> OptionsOfMember(const Context& context,
                                                  const ApplyRequest& request,
-                                                 const restore::Agreement& agreed,
-                                                 const restore::MemberPlan& member) {
+                                                 const recover::Restoration& agreed,
+                                                 const engine::MemberSetup& member) {
   restore::Options options{
       .data_dir = request.data_dir.empty() ? member.data_dir : request.data_dir,
       .wal_dir = request.wal_dir.empty() ? member.wal_dir : request.wal_dir,
@@ -98,7 +98,7 @@ absl::StatusOr<restore::Options> OptionsOfMember(const Context& context,
       .unproven = request.unproven};
   if (options.data_dir.empty()) return Failure(kUsage, "apply: give --data-dir DIR");
   if (!request.move_old) return options;
-  options.move_old_to = restore::OldDataName(agreed);
+  options.move_old_to = recover::OldDataName(agreed);
   if (base::Exists(context.env.files,
                    restore::RestoredMarker(options.data_dir, options.move_old_to))) {
     return Failure(kUnsafe, fmt::format("{} holds a member that is restored already by this plan; "
@@ -111,9 +111,9 @@ absl::StatusOr<restore::Options> OptionsOfMember(const Context& context,
 }  // namespace
 
 absl::StatusOr<ApplyResult> Apply(const Context& context, const ApplyRequest& request) {
-  ASSIGN_OR_RETURN(const restore::PlanFile plan, PlanOfRequest(context, request));
-  const restore::Agreement& agreed = plan.agreement;
-  const auto member = std::ranges::find(plan.members, request.member, &restore::MemberPlan::name);
+  ASSIGN_OR_RETURN(const recover::PlanFile plan, PlanOfRequest(context, request));
+  const recover::Restoration& agreed = plan.restoration;
+  const auto member = std::ranges::find(plan.members, request.member, &engine::MemberSetup::name);
   if (member == plan.members.end()) {
     return Failure(kUsage, fmt::format("--name {}: no such member; the plan has {}", request.member,
                                        agreed.initial_cluster));

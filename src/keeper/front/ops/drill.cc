@@ -23,7 +23,8 @@
 #include "repository/drill_results.h"
 #include "repository/kit_drills.h"
 #include "repository/writer.h"
-#include "restore/recovery.h"
+#include "restore/host_bundles.h"
+#include "restore/point_bundle.h"
 
 namespace ops {
 namespace {

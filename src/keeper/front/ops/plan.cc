@@ -9,6 +9,7 @@
 
 #include "agent/history.h"
 #include "base/status.h"
+#include "base/time_text.h"
 #include "capture/membership.h"
 #include "capture/quorum.h"
 #include "catalog/breaks.h"
@@ -25,6 +26,7 @@
 #include "restore/database.h"
 #include "restore/host_bundles.h"
 #include "restore/members.h"
+#include "text/escape.h"
 
 namespace ops {
 namespace {
@@ -90,30 +92,49 @@ void NoteUnseenHosts(const Context& context, const recover::Observations& seen,
       ReadingCommand(context, "plan")));
 }
 
+std::vector<restore::HostBundle> BundlesForPoint(repository::Fetcher& fetcher,
+                                                 const Backups& backups,
+                                                 const catalog::RestorePoint& point) {
+  std::vector<restore::HostBundle> chosen;
+  for (const catalog::HostBundles& host : restore::HostsNewestFirst(backups.inventory()))
+    chosen.push_back(restore::ReadHostBundle(fetcher, host, point));
+  return chosen;
+}
+
+recover::Assumptions AssumptionsOf(const Context& context, const PlanRequest& request,
+                                   const std::vector<restore::HostBundle>& bundles,
+                                   std::vector<catalog::Member> listed) {
+  recover::Assumptions assumed{
+      .listed = std::move(listed), .endpoints = context.cluster.endpoints, .flags = request.host};
+  // One that cannot be read is still named, and has a warning of its own.
+  for (const restore::HostBundle& one : bundles) {
+    assumed.bundles.push_back({.name = one.name,
+                               .host = one.host,
+                               .files = engine::FilesOfTar(one.tar).value_or(engine::FileSet())});
+  }
+  return assumed;
+}
+
 // Empty if no member is to be replaced.
 absl::StatusOr<std::vector<recover::RunbookStep>> ReplacementSteps(
-    const Context& context, const absl::StatusOr<Backups>& backups, const recover::Plan& decided,
-    const std::vector<catalog::Member>& listed, const restore::HostFlags& host_flags) {
-  const std::vector<cluster::Member> voters = VotersAmong(listed);
-  std::map<std::string, uint64_t> failed;
-  for (const recover::Member& member : decided.members) {
-    const auto voter = std::ranges::find(listed, member.seat.name, &catalog::Member::name);
-    if (member.treatment == recover::Treatment::kReplace && voter != listed.end())
-      failed[voter->name] = voter->id;
-  }
-  if (failed.empty() || voters.empty()) return std::vector<recover::RunbookStep>();
-
-  restore::RecoveryPlan plan{
-      .agreement = {.cluster = context.cluster.name,
-                    .token = restore::NewToken(context.env.clock, context.env.random)}};
+    const Context& context, const PlanRequest& request, const absl::StatusOr<Backups>& backups,
+    recover::Plan plan, const std::vector<catalog::Member>& listed) {
+  if (std::ranges::count(plan.members, recover::Treatment::kReplace, &recover::Member::treatment) ==
+      0)
+    return std::vector<recover::RunbookStep>();
+  recover::Particulars particulars{
+      .access = RunbookAccess(context),
+      .restoration = {.cluster = context.cluster.name,
+                      .token = restore::NewToken(context.env.clock, context.env.random)}};
+  for (const catalog::Member& member : listed) particulars.ids[member.name] = member.id;
   if (backups.ok()) {
     RecordingFetcher fetcher(context, *backups);
     const catalog::Object no_values;
-    plan.bundles = restore::ReadHostBundles(fetcher, backups->inventory(), {.base = &no_values});
+    particulars.bundles = BundlesForPoint(fetcher, *backups, {.base = &no_values});
   }
-  ASSIGN_OR_RETURN(plan.members, restore::PlanMembers(voters, plan.bundles,
-                                                      context.cluster.endpoints, host_flags));
-  return recover::MakeRunbook(plan, RunbookAccess(context), failed);
+  RETURN_IF_ERROR(
+      recover::Assume(AssumptionsOf(context, request, particulars.bundles, listed), &plan));
+  return recover::StepsByHand(plan, particulars);
 }
 
 ClusterAlive AliveCluster(const Context& context, const Survey& survey) {
@@ -214,10 +235,11 @@ std::vector<std::string> CheckDecryption(Messages& messages,
 }
 
 // Empty `members`: those that a member has `listed`, or else those recorded in the backup.
-absl::StatusOr<restore::RecoveryPlan> MakeRecoveryPlan(
-    const Context& context, const Backups& backups, const catalog::RestorePoint& point,
-    const Survey& survey, std::vector<cluster::Member> members,
-    const std::vector<cluster::Member>& listed, const restore::HostFlags& host_flags) {
+absl::StatusOr<Recovery> MakeRecovery(const Context& context, const PlanRequest& request,
+                                      bool rolls_back, const Backups& backups,
+                                      const catalog::RestorePoint& point, const Survey& survey,
+                                      std::vector<cluster::Member> members,
+                                      const std::vector<cluster::Member>& listed) {
   const catalog::Inventory& inventory = backups.inventory();
   const restore::Plan materials = PlanFor(context, backups, point);
   RecordingFetcher fetcher(context, backups);
@@ -239,25 +261,96 @@ absl::StatusOr<restore::RecoveryPlan> MakeRecoveryPlan(
   const restore::Live live = LiveOf(survey.view);
   const int64_t safe = restore::SafeRevision(inventory, context.env.clock.Wall(), live);
 
-  restore::RecoveryPlan plan{
-      .agreement = {.cluster = context.cluster.name,
-                    .timeline = point.timeline,
-                    .revision = point.revision,
-                    .bump_to = std::max(safe, above_own),
-                    .token = restore::NewToken(context.env.clock, context.env.random),
-                    .initial_cluster = restore::InitialCluster(members),
-                    .state = point.expected.contested ? point.expected.state : 0},
+  Recovery recovery{
+      .particulars = {.access = RunbookAccess(context, point),
+                      .restoration = {.cluster = context.cluster.name,
+                                      .timeline = point.timeline,
+                                      .revision = point.revision,
+                                      .bump_to = std::max(safe, above_own),
+                                      .token =
+                                          restore::NewToken(context.env.clock, context.env.random),
+                                      .initial_cluster = restore::InitialCluster(members),
+                                      .state = point.expected.contested ? point.expected.state : 0},
+                      .bundles = BundlesForPoint(fetcher, backups, point)},
       .seen = point.seen.to,
       .snapshot_time = point.base->last_seen.to,
       .loss = restore::CountLoss(inventory, point, live),
-      .bundles = restore::ReadHostBundles(fetcher, inventory, point),
       .bytes_to_fetch = materials.bytes_to_fetch,
       .proof_revision = point.proven == nullptr ? 0 : point.proof.to};
-  ASSIGN_OR_RETURN(plan.members, restore::PlanMembers(members, plan.bundles,
-                                                      context.cluster.endpoints, host_flags));
-  plan.bundles = restore::BundlesInUse(std::move(plan.bundles), plan.members);
-  plan.undecryptable = CheckDecryption(context.messages, plan.bundles, *point.base);
-  return plan;
+
+  // Each `apply` checks for itself that the old members have stopped.
+  recover::Known onto;
+  for (const cluster::Member& one : members)
+    onto.members.push_back({one.id, one.name, one.peer_urls, one.client_urls});
+  ASSIGN_OR_RETURN(recovery.plan, recover::Decide(recover::ObserveEndpoints(onto, {}, {}),
+                                                  {.to = rolls_back ? point.Text() : "latest"}));
+  std::vector<restore::HostBundle>& bundles = recovery.particulars.bundles;
+  RETURN_IF_ERROR(
+      recover::Assume(AssumptionsOf(context, request, bundles, onto.members), &recovery.plan));
+  // Once every member has a bundle, the others are of hosts and state directories that are gone.
+  const auto is_used = [&](const std::string& name) {
+    return std::ranges::count(recovery.plan.members, name, &recover::Member::bundle) > 0;
+  };
+  if (!is_used(""))
+    std::erase_if(bundles, [&](const auto& bundle) { return !is_used(bundle.name); });
+  recovery.particulars.undecryptable = CheckDecryption(context.messages, bundles, *point.base);
+  return recovery;
+}
+
+std::string RecoveryText(const Recovery& recovery) {
+  const bool rollback = recovery.plan.journal.action == recover::Action::kRollBack;
+  std::string out;
+  const auto comment = [&](const std::string& line) { out += "# " + text::Escape(line) + "\n"; };
+  const recover::Restoration& agreed = recovery.particulars.restoration;
+  comment(fmt::format("{} of {} to revision {} (written by {}).",
+                      rollback ? "Rollback" : "Recovery", agreed.cluster, agreed.revision,
+                      base::Rfc3339(recovery.seen, 0)));
+  if (rollback)
+    comment("The cluster is healthy: what it writes until it is stopped is lost as well.");
+  comment(fmt::format("Lost: {}.", recovery.loss.Text()));
+  comment(fmt::format("Users and roles are those of the snapshot of {}; leases restart their TTL.",
+                      base::Rfc3339(recovery.snapshot_time, 0)));
+  comment(fmt::format("The revision is bumped to {} and marked compacted, so clients relist.",
+                      agreed.bump_to));
+  out += recover::StepsText(recover::StepsByHand(recovery.plan, recovery.particulars),
+                            recovery.recover_command) +
+         "\n";
+  comment("New addresses go into the keeper's `endpoints`. Its next snapshot begins a timeline.");
+  comment("Until then `status` reports a diverged history, and prints the command that ends it.");
+  comment(
+      "If the keeper's host was lost too, run `init` as before, with --kit in place of --store.");
+  comment(fmt::format(
+      "To go back, if the members had data: stop them, and swap each one's data with what is in {} "
+      "inside its data and WAL directories.",
+      recover::OldDataName(agreed)));
+  return out;
+}
+
+nlohmann::json RecoveryJson(const Recovery& recovery) {
+  const recover::Particulars& told = recovery.particulars;
+  nlohmann::json json = recover::RestorationJson(told.restoration);
+  json.update({{"seen", base::Rfc3339(recovery.seen)},
+               {"revisions_lost", nullptr},
+               {"loss_exact", recovery.loss.exact},
+               {"rollback", recovery.plan.journal.action == recover::Action::kRollBack},
+               {"data_dir", recovery.plan.members.front().setup.member.data_dir},
+               {"bytes_to_fetch", recovery.bytes_to_fetch},
+               {"proof_revision", recovery.proof_revision},
+               {"bundle", told.bundles.empty() ? std::string() : told.bundles.front().name},
+               {"undecryptable", told.undecryptable},
+               {"steps", recover::RunbookJson(recover::StepsByHand(recovery.plan, told))}});
+  if (recovery.loss.exact || recovery.loss.revisions > 0)
+    json["revisions_lost"] = recovery.loss.revisions;
+  for (const recover::Member& member : recovery.plan.members) {
+    const engine::MemberSetup& setup = member.setup.member;
+    json["members"][setup.name] = fmt::format("{}", fmt::join(setup.peer_urls, ","));
+    json["hosts"][setup.name] = {{"data_dir", setup.data_dir},
+                                 {"wal_dir", setup.wal_dir},
+                                 {"owner", setup.owner},
+                                 {"bundle", member.bundle}};
+  }
+  if (!recovery.file.empty()) json["file"] = recovery.file;
+  return json;
 }
 
 // For `latest`. Nothing: the members have to be restored.
@@ -285,7 +378,7 @@ absl::StatusOr<std::optional<ClusterAlive>> PlanWithoutRestore(
   ClusterAlive result = AliveCluster(context, survey);
   if (decided.ok() && proven) {
     ASSIGN_OR_RETURN(result.steps,
-                     ReplacementSteps(context, backups, *decided, live->members, request.host));
+                     ReplacementSteps(context, request, backups, *decided, live->members));
   }
   return result;
 }
@@ -335,19 +428,15 @@ absl::StatusOr<PlanResult> Plan(const Context& context, const PlanRequest& reque
   ASSIGN_OR_RETURN(const catalog::RestorePoint point, FindPoint(context, *backups, request.point));
   // The members may have changed since the point's snapshot.
   const std::vector<cluster::Member> listed = VotersAmong(recover::RosterOf(seen, {}).listed);
-  auto plan =
-      MakeRecoveryPlan(context, *backups, point, survey, std::move(members), listed, request.host);
-  if (!plan.ok()) return RestoreFailure(plan.status());
-  plan->rollback = survey.has_quorum && !latest;
+  auto recovery = MakeRecovery(context, request, survey.has_quorum && !latest, *backups, point,
+                               survey, std::move(members), listed);
+  if (!recovery.ok()) return RestoreFailure(recovery.status());
   TellAgeOfNewestHead(context, *backups);
-  PlanResult result = Recovery{
-      .plan = *plan,
-      .steps = recover::MakeRunbook(*plan, RunbookAccess(context, point)),
-      .recover_command =
-          ReadingCommand(context, "recover") +
-          (latest ? ""
-                  : fmt::format(" --to {} --timeline {}", point.Text(), point.timeline.Name())),
-      .file = request.out_file};
+  recovery->recover_command =
+      ReadingCommand(context, "recover") +
+      (latest ? "" : fmt::format(" --to {} --timeline {}", point.Text(), point.timeline.Name()));
+  recovery->file = request.out_file;
+  PlanResult result = *std::move(recovery);
 
   if (!request.out_file.empty()) {
     const std::string json =
@@ -365,17 +454,11 @@ nlohmann::json ToJson(const PlanResult& result) {
             {"endpoints", alive->endpoints},
             {"steps", recover::RunbookJson(alive->steps)}};
   }
-  const Recovery& recovery = std::get<Recovery>(result);
-  nlohmann::json out = restore::PlanJson(recovery.plan);
-  out["steps"] = recover::RunbookJson(recovery.steps);
-  if (!recovery.file.empty()) out["file"] = recovery.file;
-  return out;
+  return RecoveryJson(std::get<Recovery>(result));
 }
 
 std::string ToText(const PlanResult& result) {
-  if (const auto* recovery = std::get_if<Recovery>(&result)) {
-    return recover::RunbookText(recovery->plan, recovery->steps, recovery->recover_command);
-  }
+  if (const auto* recovery = std::get_if<Recovery>(&result)) return RecoveryText(*recovery);
   const ClusterAlive& alive = std::get<ClusterAlive>(result);
   if (!alive.steps.empty()) {
     return "# The cluster is alive. Do not restore: these steps replace the members that "

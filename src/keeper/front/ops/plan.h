@@ -1,4 +1,5 @@
-// `plan`: what all hosts of a recovered cluster must agree on, and the runbook for it.
+// `plan`: the plan of `recover` for what the endpoints show, as commands for hands and as the file
+// that `apply` reads.
 #pragma once
 
 #include <cstddef>
@@ -10,8 +11,9 @@
 #include "absl/status/statusor.h"
 #include "ops/context.h"
 #include "ops/point.h"
-#include "recover/runbook.h"
-#include "restore/recovery.h"
+#include "recover/assume.h"
+#include "recover/by_hand.h"
+#include "restore/loss.h"
 
 namespace ops {
 
@@ -19,7 +21,7 @@ struct PlanRequest {
   PointRequest point;
   bool point_given = false;  // as with `recover --to`, even `latest` then restores in case of doubt
   std::string members;       // "name=peer-url,..."; empty: those recorded in the backup
-  restore::HostFlags host;
+  recover::HostFlags host;
   // Back up a member that outlived the quorum and is ahead of the stores. Without this, Plan
   // writes to no store, and warns of such a member instead.
   bool save_survivor = false;
@@ -35,8 +37,13 @@ struct ClusterAlive {
   std::vector<recover::RunbookStep> steps;  // that replace the members which have failed
 };
 struct Recovery {
-  restore::RecoveryPlan plan;
-  std::vector<recover::RunbookStep> steps;
+  recover::Plan plan;
+  recover::Particulars particulars;
+  catalog::Time seen{0};           // when the revision was written
+  catalog::Time snapshot_time{0};  // users and roles are those of then
+  restore::Loss loss;
+  uint64_t bytes_to_fetch = 0;
+  int64_t proof_revision = 0;
   std::string recover_command;
   std::string file;  // PlanRequest::out_file
 };

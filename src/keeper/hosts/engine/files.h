@@ -13,7 +13,6 @@
 #include "absl/status/statusor.h"
 #include "bundle/unit.h"
 #include "config/config.h"
-#include "restore/recovery.h"
 
 namespace engine {
 
@@ -67,10 +66,22 @@ struct ApiServer {
   std::string kubeconfig;         // an administrator's
 };
 
+struct MemberSetup {
+  std::string name;
+  std::vector<std::string> peer_urls;
+  std::vector<std::string> client_urls;
+  std::string data_dir;
+  std::string wal_dir;  // empty: inside the data directory
+  std::string owner;    // empty: not stated
+  // The static pods of its host, by absolute path. Empty: it is started in another way.
+  std::string etcd_manifest;
+  std::vector<std::string> other_manifests;
+};
+
 // Paths are the host's.
 struct Setup {
   Service service = Service::kUnknown;
-  restore::MemberPlan member;
+  MemberSetup member;
   config::Tls tls;  // with which a client reaches the member
   std::optional<ApiServer> api_server;
   std::set<std::string> controllers;  // "kube-controller-manager", "kube-scheduler"

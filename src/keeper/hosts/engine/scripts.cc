@@ -184,7 +184,7 @@ uint64_t NumberOfFact(std::string_view text) {
 }  // namespace
 
 std::string MemberPrologue(const Setup& setup, const std::string& token) {
-  const restore::MemberPlan& member = setup.member;
+  const MemberSetup& member = setup.member;
   const auto peer = base::ParseUrl(member.peer_urls.empty() ? "" : member.peer_urls.front());
   const ApiServer api = setup.api_server.value_or(ApiServer());
   return fmt::format(

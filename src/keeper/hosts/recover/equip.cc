@@ -189,7 +189,7 @@ std::string ListenOf(const Host& host, const Member& member, const Bundle* bundl
 // BundleFor() may give another member's.
 const Bundle* OwnBundle(const Known& known, const Seat& seat) {
   const auto own = std::ranges::find_if(known.bundles, [&](const Bundle& bundle) {
-    const restore::MemberPlan& member = bundle.setup.member;
+    const engine::MemberSetup& member = bundle.setup.member;
     return SameUrls(member.peer_urls, seat.peer_urls) || member.name == seat.name ||
            std::ranges::count(seat.former_names, member.name) > 0;
   });
@@ -318,7 +318,7 @@ void TakeNewerKeys(const Observations& seen, const Bundle* bundle, Member* membe
 
 Move MoveOf(const Observations& seen, const Bundle& bundle, const Member& member, const Plan& plan,
             catalog::Time now) {
-  const restore::MemberPlan& from = bundle.setup.member;
+  const engine::MemberSetup& from = bundle.setup.member;
   Move move{.from_name = from.name,
             .to_name = member.seat.name,
             .from_address = HostOf(from.peer_urls),

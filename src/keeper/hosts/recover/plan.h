@@ -31,6 +31,7 @@ struct Member {
   std::string destination;
   std::string found;  // for people
   Setup setup;
+  std::string bundle;          // of its host, in a plan for hands; empty: none is known to be
   std::string node;            // its name in Kubernetes; empty: it is no node
   FileSet files;               // as they will be
   std::vector<Put> install;    // the files that its host needs, in this order
@@ -64,6 +65,7 @@ std::string StepTitle(Step::Kind kind);
 struct Plan {
   Journal journal;  // what the hosts are told before the first step; has the action
   bool resumed = false;
+  bool by_hand = false;  // no host was read, so any may have an API server; see assume.h
   std::vector<Member> members;
   std::vector<Step> steps;
   std::vector<std::string> warnings;

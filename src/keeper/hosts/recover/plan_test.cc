@@ -10,9 +10,11 @@
 #include <vector>
 
 #include "base/status.h"
+#include "recover/assume.h"
+#include "recover/by_hand.h"
 #include "recover/encryption.h"
+#include "recover/endpoints.h"
 #include "recover/observations_for_test.h"
-#include "recover/runbook.h"
 #include "recover/terms.h"
 
 namespace recover {
@@ -452,12 +454,33 @@ TEST_F(DecideTest, ARollbackIsFinishedWhateverTheClocksSayAndIsNotUndoneInSilenc
   EXPECT_THAT(plan_.warnings, ElementsAre(HasSubstr("since the last rollback")));
 }
 
-TEST(Runbook, ANameCannotBecomeACommand) {
-  const restore::RecoveryPlan plan{
-      .members = {{.name = "m\nreboot", .peer_urls = {"https://a:2380"}}},
-      .undecryptable = {"key\nreboot"}};
-  EXPECT_THAT(RunbookText(plan, MakeRunbook(plan, {}), "\nreboot"),
-              testing::Not(HasSubstr("\nreboot")));
+TEST(ByHand, ANameCannotBecomeACommand) {
+  const Known known{.members = {{.id = 1, .name = "m\nreboot", .peer_urls = {"https://a:2380"}}}};
+  ASSERT_OK_AND_ASSIGN(Plan plan, Decide(ObserveEndpoints(known, {}, {}), {.to = "latest"}));
+  ASSERT_OK(Assume({}, &plan));
+  const auto steps = StepsByHand(plan, {.undecryptable = {"key\nreboot"}});
+  EXPECT_THAT(StepsText(steps, "\nreboot"),
+              testing::AllOf(HasSubstr(" apply "), testing::Not(HasSubstr("\nreboot"))));
+}
+
+TEST(ByHand, AUnitsDirectoryComesFromItsBundle) {
+  const Known known{.members = {{.id = 1, .name = "m", .peer_urls = {"https://a:2380"}}}};
+  ASSERT_OK_AND_ASSIGN(Plan plan, Decide(ObserveEndpoints(known, {}, {}), {.to = "latest"}));
+  const Bundle bundle{
+      .name = "b", .files = {{kUnitSettings, {.content = "ETCD_NAME=m\nETCD_DATA_DIR=/srv/m\n"}}}};
+  ASSERT_OK(Assume({.bundles = {bundle}}, &plan));
+  EXPECT_THAT(StepsText(StepsByHand(plan, {}), ""),
+              HasSubstr("--data-dir /srv/m --owner engram:engram"));
+}
+
+TEST(ParsePlan, ReadsAPlanOfTheFirstRelease) {
+  ASSERT_OK_AND_ASSIGN(const PlanFile plan, ParsePlan(R"({"cluster": "prod", "revision": 7,
+      "timeline": "0000000000000001-0000000000000001", "bump_to": 1000007, "token": "t",
+      "initial_cluster": "m1=http://a:2380,m2=http://b:2380", "data_dir": "/var/lib/etcd"})"));
+  ASSERT_EQ(plan.members.size(), 2u);
+  EXPECT_EQ(plan.members[1].data_dir, "/var/lib/etcd");
+  EXPECT_THAT(ParsePlan(R"({"timeline": 5})"),
+              base::StatusIs(absl::StatusCode::kInvalidArgument, testing::HasSubstr("timeline")));
 }
 
 }  // namespace

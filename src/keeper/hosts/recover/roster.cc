@@ -127,7 +127,7 @@ std::vector<Seat> LateSeats(const Known& known, const std::optional<Journal>& jo
       std::max(known.snapshot_time, journal ? journal->written : catalog::Time(0));
   std::vector<Seat> late;
   for (const Bundle& bundle : known.bundles) {
-    const restore::MemberPlan& member = bundle.setup.member;
+    const engine::MemberSetup& member = bundle.setup.member;
     const auto is_it = [&](const Seat& seat) {
       return seat.name == member.name || HostOf(seat.peer_urls) == HostOf(member.peer_urls);
     };
@@ -372,7 +372,7 @@ capture::ClusterView ViewOf(const Observations& seen, const Roster& roster) {
 
 const Bundle* BundleFor(const Known& known, const Seat& seat) {
   const auto rank = [&](const Bundle& bundle) {
-    const restore::MemberPlan& member = bundle.setup.member;
+    const engine::MemberSetup& member = bundle.setup.member;
     return std::tuple(bundle.setup.service != Service::kUnknown, !IsOutdated(known, bundle),
                       SameUrls(member.peer_urls, seat.peer_urls), member.name == seat.name,
                       std::ranges::count(seat.former_names, member.name) > 0);

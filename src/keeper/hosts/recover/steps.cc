@@ -71,7 +71,8 @@ std::vector<Step> StepsOf(const Plan& plan) {
            (plan.resumed && one.setup.keeper == Service::kUnit);
   };
   add_if(Kind::kStartApiServers, [&](const Member& one) {
-    return restarts(one) && !one.setup.member.other_manifests.empty();
+    const bool may_have_one = plan.by_hand && one.setup.service != Service::kStaticPod;
+    return restarts(one) && (may_have_one || !one.setup.member.other_manifests.empty());
   });
   // A running keeper has to read its new endpoints, which an earlier attempt may have written.
   add_if(Kind::kStartKeepers, [&](const Member& one) {

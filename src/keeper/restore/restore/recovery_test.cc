@@ -1,6 +1,4 @@
 // Loss, revision bump, members, bundles and directories of a recovery.
-#include "restore/recovery.h"
-
 #include <gmock/gmock.h>
 #include <gtest/gtest.h>
 
@@ -108,16 +106,6 @@ TEST(PickBundle, NeverTakesAnotherHostsUnasked) {
   EXPECT_EQ(PickBundle(inventory, {"", "a"})->object->name, "2");
   EXPECT_THAT(PickBundle(inventory, {"", "c"}),
               base::StatusIs(absl::StatusCode::kFailedPrecondition, testing::HasSubstr("host b")));
-}
-
-TEST(ParsePlan, ReadsAPlanOfTheFirstRelease) {
-  ASSERT_OK_AND_ASSIGN(const PlanFile plan, ParsePlan(R"({"cluster": "prod", "revision": 7,
-      "timeline": "0000000000000001-0000000000000001", "bump_to": 1000007, "token": "t",
-      "initial_cluster": "m1=http://a:2380,m2=http://b:2380", "data_dir": "/var/lib/etcd"})"));
-  ASSERT_EQ(plan.members.size(), 2u);
-  EXPECT_EQ(plan.members[1].data_dir, "/var/lib/etcd");
-  EXPECT_THAT(ParsePlan(R"({"timeline": 5})"),
-              base::StatusIs(absl::StatusCode::kInvalidArgument, testing::HasSubstr("timeline")));
 }
 
 // The disk fails at each change in turn, and then loses what was not synced.

@@ -1,4 +1,4 @@
-#include "recover/runbook.h"
+#include "recover/by_hand.h"
 
 #include <fmt/format.h>
 #include <fmt/ranges.h>
@@ -7,18 +7,15 @@
 #include <utility>
 
 #include "base/files.h"
-#include "base/time_text.h"
 #include "base/urls.h"
-#include "recover/plan.h"
 #include "restore/destination.h"
 #include "text/escape.h"
 
 namespace recover {
 namespace {
 
+using engine::MemberSetup;
 using restore::HostBundle;
-using restore::MemberPlan;
-using restore::RecoveryPlan;
 using Words = std::vector<std::string>;
 
 // The kubelet looks for changed manifests every 20 s, and a pod may take 30 s to stop.
@@ -43,19 +40,18 @@ std::string ListenUrls(const Words& urls) {
 
 class RunbookWriter {
  public:
-  RunbookWriter(const RecoveryPlan& plan, const Access& access,
-                const std::map<std::string, uint64_t>& failed)
-      : plan_(plan), access_(access), failed_(failed) {}
+  RunbookWriter(const Plan& plan, const Particulars& told)
+      : plan_(plan), told_(told), access_(told.access) {}
 
   std::vector<RunbookStep> Write() const {
     std::vector<RunbookStep> steps;
-    for (const Step& step : StepsOf(TypedPlan())) {
+    for (const Step& step : plan_.steps) {
       RunbookStep written{.title = StepTitle(step.kind) + "."};
       // `apply` restores and swaps in one command.
       if (step.kind == Step::Kind::kSwap) written = RestoreStep();
       for (const size_t i : step.members) {
         HostCommands host = CommandsOf(step.kind, plan_.members[i]);
-        host.member = plan_.members[i].name;
+        host.member = plan_.members[i].seat.name;
         if (!host.commands.empty() || !host.notes.empty()) written.hosts.push_back(std::move(host));
       }
       HostCommands common = CommonCommandsOf(step.kind);
@@ -67,35 +63,19 @@ class RunbookWriter {
   }
 
  private:
-  // No host was looked at, so each that is changed may lack files.
-  Plan TypedPlan() const {
-    Plan typed;
-    typed.journal.action = !failed_.empty() ? Action::kRepair
-                           : plan_.rollback ? Action::kRollBack
-                                            : Action::kRestore;
-    for (const MemberPlan& member : plan_.members) {
-      Member& one = typed.members.emplace_back();
-      if (!failed_.empty() && !failed_.contains(member.name)) continue;
-      one.treatment = failed_.empty() ? Treatment::kRestore : Treatment::kReplace;
-      one.setup.member = member;
-      if (member.etcd_manifest.empty()) one.setup.member.other_manifests = {"unknown"};
-      one.install.emplace_back();
-    }
-    return typed;
-  }
-
-  HostCommands CommandsOf(Step::Kind kind, const MemberPlan& member) const {
+  HostCommands CommandsOf(Step::Kind kind, const Member& planned) const {
+    const MemberSetup& member = planned.setup.member;
     switch (kind) {
       case Step::Kind::kStop:
         return Stop(member);
       case Step::Kind::kPutBackFiles:
-        return Extract(member);
+        return Extract(member, planned.bundle);
       case Step::Kind::kSwap:
-        return Apply(member);
+        return Apply(member, planned.setup.service);
       case Step::Kind::kStart:
         return StartMember(member);
       case Step::Kind::kJoin:
-        return Join(member);
+        return Join(planned);
       case Step::Kind::kStartApiServers:
         return StartClients(member);
       default:
@@ -105,28 +85,32 @@ class RunbookWriter {
 
   HostCommands CommonCommandsOf(Step::Kind kind) const {
     HostCommands here;
-    if (kind == Step::Kind::kPutBackFiles && failed_.empty()) return BundleNotes();
+    if (kind == Step::Kind::kPutBackFiles && plan_.journal.action != Action::kRepair)
+      return BundleNotes();
     if (kind == Step::Kind::kAwait) return Check();
     if (kind != Step::Kind::kRemove) return here;
-    for (const auto& [name, id] : failed_) {
-      here.commands.push_back(fmt::format("{} member remove {:x}", HealthyCtl(), id));
+    for (const Member& member : plan_.members) {
+      const auto id = told_.ids.find(member.seat.name);
+      if (member.treatment == Treatment::kReplace && id != told_.ids.end())
+        here.commands.push_back(
+            fmt::format("{} member remove {:x}", HealthyCtl(access_), id->second));
     }
     return here;
   }
 
   std::string Keeper(Words words, const Words& flags) const {
     words.insert(words.begin(), "engram-keeper");
-    words.push_back(plan_.agreement.cluster);
+    words.push_back(told_.restoration.cluster);
     words.insert(words.end(), access_.keeper_flags.begin(), access_.keeper_flags.end());
     words.insert(words.end(), flags.begin(), flags.end());
     return ShellCommand(words);
   }
 
-  static std::string HoldDir(const MemberPlan& member) {
+  static std::string HoldDir(const MemberSetup& member) {
     return base::DirName(HeldPath(member.etcd_manifest));
   }
 
-  HostCommands Stop(const MemberPlan& member) const {
+  HostCommands Stop(const MemberSetup& member) const {
     if (member.etcd_manifest.empty()) {
       return {.notes = {"Stop the API server and etcd in the way that this host runs them, such "
                         "as: systemctl stop engram (or etcd)"}};
@@ -141,15 +125,15 @@ class RunbookWriter {
     return host;
   }
 
-  HostCommands Extract(const MemberPlan& member) const {
-    if (member.bundle.empty()) return {};
-    Words flags = {"--point", member.bundle, "--into", "/", "--keep-existing"};
+  HostCommands Extract(const MemberSetup& member, const std::string& bundle) const {
+    if (bundle.empty()) return {};
+    Words flags = {"--point", bundle, "--into", "/", "--keep-existing"};
     if (!member.etcd_manifest.empty()) AddFlag(&flags, "--hold-manifests", HoldDir(member));
     const std::string command = Keeper({"bundle", "extract"}, flags);
     if (!member.etcd_manifest.empty()) return {.commands = {command}};
     // Manifests in it may name old addresses, and a kubelet would start them at once.
     return {.notes = {"If files are missing, copy them with cp -a from the output of: " +
-                      ExtractAside(member.bundle)}};
+                      ExtractAside(bundle)}};
   }
 
   std::string ExtractAside(const std::string& bundle) const {
@@ -158,10 +142,8 @@ class RunbookWriter {
 
   HostCommands BundleNotes() const {
     HostCommands here;
-    for (const HostBundle& bundle : plan_.bundles) {
-      const bool used = std::any_of(plan_.members.begin(), plan_.members.end(),
-                                    [&](const MemberPlan& m) { return m.bundle == bundle.name; });
-      if (!used) {
+    for (const HostBundle& bundle : told_.bundles) {
+      if (std::ranges::count(plan_.members, bundle.name, &Member::bundle) == 0) {
         here.notes.push_back(fmt::format("The files of {} match no member. To get them: {}",
                                          bundle.origin, ExtractAside(bundle.name)));
       }
@@ -173,8 +155,8 @@ class RunbookWriter {
                         bundle.origin, ExtractAside(bundle.name)));
       }
     }
-    if (plan_.bundles.empty()) here.notes.push_back("These files were not backed up.");
-    for (const std::string& what : plan_.undecryptable) {
+    if (told_.bundles.empty()) here.notes.push_back("These files were not backed up.");
+    for (const std::string& what : told_.undecryptable) {
       here.notes.push_back("NOBODY CAN READ THE ENCRYPTED VALUES without their key: " + what);
     }
     return here;
@@ -197,17 +179,17 @@ class RunbookWriter {
   }
 
   // The plan is part of the command, so that no file has to be copied to the hosts.
-  HostCommands Apply(const MemberPlan& member) const {
+  HostCommands Apply(const MemberSetup& member, Service service) const {
     Words flags = {"--plan", "-", "--name", member.name, "--data-dir", member.data_dir};
     AddFlag(&flags, "--wal-dir", member.wal_dir);
     AddFlag(&flags, "--owner", member.owner);
     flags.insert(flags.end(), {"--move-old", "--wait", kStopWait});
     const std::string agreement =
-        AgreementJson(plan_.agreement)
+        RestorationJson(told_.restoration)
             .dump(-1, ' ', true, nlohmann::json::error_handler_t::replace);
     HostCommands host{.commands = {fmt::format("printf %s {} | {}", text::ShellQuote(agreement),
                                                Keeper({"apply"}, flags))}};
-    if (member.etcd_manifest.empty()) {
+    if (service == Service::kUnknown) {
       host.notes = {
           "Check that --data-dir is where this host's server keeps its data. Engram's systemd unit "
           "uses /var/lib/engram."};
@@ -215,11 +197,11 @@ class RunbookWriter {
     return host;
   }
 
-  HostCommands StartMember(const MemberPlan& member) const {
+  HostCommands StartMember(const MemberSetup& member) const {
     if (member.etcd_manifest.empty()) return StartOf(member);
     // Without the restored member, etcd would start on the old data or as an empty cluster.
     const std::string restored =
-        restore::RestoredMarker(member.data_dir, OldDataName(plan_.agreement));
+        restore::RestoredMarker(member.data_dir, OldDataName(told_.restoration));
     const std::string move =
         ShellCommand({"mv", HeldPath(member.etcd_manifest), member.etcd_manifest});
     return {.commands = {ShellCommand({"mkdir", "-p", base::DirName(member.etcd_manifest)}),
@@ -229,8 +211,9 @@ class RunbookWriter {
   // Without certificates of its own, the planning host leaves this to a member's host.
   HostCommands Check() const {
     Words endpoints;
-    for (const MemberPlan& member : plan_.members) {
-      if (!member.client_urls.empty()) endpoints.push_back(member.client_urls[0]);
+    for (const Member& member : plan_.members) {
+      const Words& urls = member.setup.member.client_urls;
+      if (!urls.empty()) endpoints.push_back(urls[0]);
     }
     if (endpoints.size() < plan_.members.size()) {
       return {.notes = {"The client URLs are not known: run `etcdctl endpoint health` and "
@@ -240,23 +223,19 @@ class RunbookWriter {
     const bool lacks_tls = access_.ca_file.empty() && access_.cert_file.empty() &&
                            endpoints.front().starts_with("https:");
     const Access access = lacks_tls ? AccessOn(plan_.members.front()) : access_;
-    if (access.cert_file != access_.cert_file) host.member = plan_.members.front().name;
+    if (access.cert_file != access_.cert_file) host.member = plan_.members.front().seat.name;
     const std::string etcdctl = EtcdctlCommand(endpoints, access);
     host.commands = {Retried(etcdctl + " endpoint health"), etcdctl + " endpoint hashkv"};
     return host;
   }
 
-  // With the certificate that the member's manifest names, if there is one.
-  Access AccessOn(const MemberPlan& member) const {
+  // With the certificate that the member's bundle names, if there is one.
+  Access AccessOn(const Member& member) const {
     Access access = access_;
-    for (const HostBundle& bundle : plan_.bundles) {
-      for (const bundle::StaticPod& pod : bundle.pods) {
-        if (bundle.name != member.bundle || !pod.IsEtcd()) continue;
-        access.ca_file = pod.HostPath(pod.Flag("trusted-ca-file"));
-        access.cert_file = pod.HostPath(pod.Flag("cert-file"));
-        access.key_file = pod.HostPath(pod.Flag("key-file"));
-      }
-    }
+    if (member.setup.service == Service::kUnknown) return access;
+    access.ca_file = member.setup.tls.ca_file;
+    access.cert_file = member.setup.tls.cert_file;
+    access.key_file = member.setup.tls.key_file;
     return access;
   }
 
@@ -264,28 +243,30 @@ class RunbookWriter {
     return fmt::format("for try in $(seq 150); do {} && break; sleep 2; done", command);
   }
 
-  std::string HealthyCtl(const MemberPlan* on = nullptr) const {
+  std::string HealthyCtl(const Access& access) const {
     Words endpoints;
-    for (const MemberPlan& member : plan_.members) {
-      if (failed_.contains(member.name) || member.client_urls.empty()) continue;
-      endpoints.push_back(member.client_urls[0]);
+    for (const Member& member : plan_.members) {
+      const Words& urls = member.setup.member.client_urls;
+      if (member.treatment == Treatment::kKeep && !urls.empty()) endpoints.push_back(urls[0]);
     }
-    return EtcdctlCommand(endpoints, on == nullptr ? access_ : AccessOn(*on));
+    return EtcdctlCommand(endpoints, access);
   }
 
-  // Failed members come back in the order of their names.
-  std::string InitialClusterOf(const MemberPlan& joiner) const {
+  // Failed members come back in the order of the plan.
+  std::string InitialClusterOf(const Member& joiner) const {
     Words pairs;
-    for (const MemberPlan& member : plan_.members) {
-      if (failed_.contains(member.name) && member.name > joiner.name) continue;
-      for (const std::string& url : member.peer_urls) pairs.push_back(member.name + "=" + url);
+    for (const Member& member : plan_.members) {
+      if (member.treatment == Treatment::kReplace && &member > &joiner) continue;
+      for (const std::string& url : member.seat.peer_urls)
+        pairs.push_back(member.seat.name + "=" + url);
     }
     return CommaList(pairs);
   }
 
-  HostCommands Join(const MemberPlan& member) const {
-    const std::string ctl = HealthyCtl(&member), cluster = InitialClusterOf(member);
-    const std::string old = base::JoinPath(member.data_dir, OldDataName(plan_.agreement));
+  HostCommands Join(const Member& joiner) const {
+    const MemberSetup& member = joiner.setup.member;
+    const std::string ctl = HealthyCtl(AccessOn(joiner)), cluster = InitialClusterOf(joiner);
+    const std::string old = base::JoinPath(member.data_dir, OldDataName(told_.restoration));
     const std::string db = text::ShellQuote(base::JoinPath(member.data_dir, "member/snap/db"));
     HostCommands host{.commands = {fmt::format("[ ! -e {0} ] || flock -w 180 {0} true", db),
                                    ShellCommand({"mkdir", "-p", old})}};
@@ -327,7 +308,7 @@ class RunbookWriter {
     return host;
   }
 
-  HostCommands StartClients(const MemberPlan& member) const {
+  HostCommands StartClients(const MemberSetup& member) const {
     if (member.etcd_manifest.empty()) {
       return {.notes = {"Start the API server, with the members' addresses if they are new."}};
     }
@@ -338,9 +319,9 @@ class RunbookWriter {
     return host;
   }
 
-  const RecoveryPlan& plan_;
+  const Plan& plan_;
+  const Particulars& told_;
   const Access& access_;
-  const std::map<std::string, uint64_t>& failed_;
 };
 
 }  // namespace
@@ -368,7 +349,7 @@ std::string EtcdctlCommand(const std::vector<std::string>& endpoints, const Acce
   return command + access.ctl;
 }
 
-HostCommands StartOf(const MemberPlan& member) {
+HostCommands StartOf(const MemberSetup& member) {
   Words flags = {"--name", member.name, "--data-dir", member.data_dir};
   AddFlag(&flags, "--wal-dir", member.wal_dir);
   AddFlag(&flags, "--listen-peer-urls", ListenUrls(member.peer_urls));
@@ -388,9 +369,8 @@ HostCommands StartOf(const MemberPlan& member) {
           .commands = {"etcd " + ShellCommand(flags)}};
 }
 
-std::vector<RunbookStep> MakeRunbook(const RecoveryPlan& plan, const Access& access,
-                                     const std::map<std::string, uint64_t>& failed) {
-  return RunbookWriter(plan, access, failed).Write();
+std::vector<RunbookStep> StepsByHand(const Plan& plan, const Particulars& particulars) {
+  return RunbookWriter(plan, particulars).Write();
 }
 
 std::string StepsText(const std::vector<RunbookStep>& steps, const std::string& recover_command) {
@@ -407,33 +387,6 @@ std::string StepsText(const std::vector<RunbookStep>& steps, const std::string& 
       for (const std::string& command : host.commands) out += command + "\n";
     }
   }
-  return out;
-}
-
-std::string RunbookText(const RecoveryPlan& plan, const std::vector<RunbookStep>& steps,
-                        const std::string& recover_command) {
-  std::string out;
-  const auto comment = [&](const std::string& line) { out += "# " + text::Escape(line) + "\n"; };
-  const restore::Agreement& agreed = plan.agreement;
-  comment(fmt::format("{} of {} to revision {} (written by {}).",
-                      plan.rollback ? "Rollback" : "Recovery", agreed.cluster, agreed.revision,
-                      base::Rfc3339(plan.seen, 0)));
-  if (plan.rollback)
-    comment("The cluster is healthy: what it writes until it is stopped is lost as well.");
-  comment(fmt::format("Lost: {}.", plan.loss.Text()));
-  comment(fmt::format("Users and roles are those of the snapshot of {}; leases restart their TTL.",
-                      base::Rfc3339(plan.snapshot_time, 0)));
-  comment(fmt::format("The revision is bumped to {} and marked compacted, so clients relist.",
-                      agreed.bump_to));
-  out += StepsText(steps, recover_command) + "\n";
-  comment("New addresses go into the keeper's `endpoints`. Its next snapshot begins a timeline.");
-  comment("Until then `status` reports a diverged history, and prints the command that ends it.");
-  comment(
-      "If the keeper's host was lost too, run `init` as before, with --kit in place of --store.");
-  comment(fmt::format(
-      "To go back, if the members had data: stop them, and swap each one's data with what is in {} "
-      "inside its data and WAL directories.",
-      OldDataName(agreed)));
   return out;
 }
 

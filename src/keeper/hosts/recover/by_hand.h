@@ -1,5 +1,5 @@
-// The steps of a plan as commands that run as printed in a POSIX shell. Pure functions,
-// thread-safe.
+// A view of a plan for hosts that ssh cannot reach: its steps as commands that run as printed in a
+// POSIX shell. Pure functions, thread-safe.
 #pragma once
 
 #include <cstdint>
@@ -8,7 +8,9 @@
 #include <string>
 #include <vector>
 
-#include "restore/recovery.h"
+#include "recover/plan.h"
+#include "recover/plan_file.h"
+#include "restore/point_bundle.h"
 
 namespace recover {
 
@@ -35,14 +37,20 @@ struct RunbookStep {
   std::vector<HostCommands> hosts;
 };
 
-// Restores all members; or, if there are `failed` ones (ids by name), replaces those.
-std::vector<RunbookStep> MakeRunbook(const restore::RecoveryPlan& plan, const Access& access,
-                                     const std::map<std::string, uint64_t>& failed = {});
+// What the commands say that a run over ssh would find out by itself.
+struct Particulars {
+  Access access;
+  Restoration restoration;  // of a repair: only the cluster and a token
+  std::vector<restore::HostBundle> bundles;
+  std::vector<std::string> undecryptable;  // of all bundles together
+  std::map<std::string, uint64_t> ids;     // of the members of a repair, by name
+};
+
+// The plan has been through Assume().
+std::vector<RunbookStep> StepsByHand(const Plan& plan, const Particulars& particulars);
 
 // Every line is a comment, blank or a command. "## on NAME" and "## on this host" say where the
 // commands below run.
-std::string RunbookText(const restore::RecoveryPlan& plan, const std::vector<RunbookStep>& steps,
-                        const std::string& recover_command);
 std::string StepsText(const std::vector<RunbookStep>& steps, const std::string& recover_command);
 nlohmann::json RunbookJson(const std::vector<RunbookStep>& steps);
 
@@ -52,7 +60,7 @@ std::string EtcdctlCommand(const std::vector<std::string>& endpoints, const Acce
 
 // How a member that is no static pod is started: a whole command where no certificate is needed
 // and its client URLs are known, else a note with the flags that its service must have.
-HostCommands StartOf(const restore::MemberPlan& member);
+HostCommands StartOf(const engine::MemberSetup& member);
 
 // The words as one shell command.
 std::string ShellCommand(const std::vector<std::string>& words);
