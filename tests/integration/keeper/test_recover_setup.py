@@ -165,10 +165,16 @@ def test_a_rehearsal_leaves_the_stores_and_the_clusters_hosts_alone(plane: Plane
 
 
 @pytest.mark.slow
-def test_no_keeper_starts_while_the_old_cluster_is_still_backed_up(plane: Plane) -> None:
+@pytest.mark.parametrize("archives", [True, False])
+def test_no_keeper_starts_while_the_old_cluster_is_still_backed_up(plane: Plane, archives: bool) -> None:
     """The spare host does not reach production's peer URL, and its idle keeper is heard of only late in the recovery."""
     (production,) = backed_up(plane.create(names=("m1",), listen_peer_urls=f"https://127.77.0.1:{free_port()}")).members
+    if not archives:
+        edit(production, f"{KEEPER}/keeper.yaml", '"critical"', '"dev"')
     production.sh("systemctl start engram-keeper")
-    wait_for("the archive", lambda: any(b'"watched_revision":2' in head.read_bytes() for head in plane.folder.glob("store/prod/*/*/log/head*")))
+    if archives:
+        wait_for("the archive", lambda: any(b'"watched_revision":2' in head.read_bytes() for head in plane.folder.glob("store/prod/*/*/log/head*")))
+    else:
+        wait_for("a verdict", lambda: any(b'"timeline":"' in one.read_bytes().replace(b'"timeline":""', b"") for one in plane.folder.glob("store/prod=verdicts/**/*.json")))
     assert "a keeper saw the old cluster" in plane.refusal(UNSAFE, move(plane, production), "--timeout=30s")
     assert not list(plane.folder.glob("store/prod=ended/*")) and len(list(plane.folder.glob("store/prod/*-*"))) == 1

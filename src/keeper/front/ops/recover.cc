@@ -24,7 +24,7 @@
 #include "repository/audit.h"
 #include "repository/keys_in_force.h"
 #include "repository/recoveries.h"
-#include "repository/store_setup.h"
+#include "repository/verdicts.h"
 #include "restore/loss.h"
 #include "restore/members.h"
 #include "restore/owner.h"
@@ -40,6 +40,36 @@ constexpr base::Duration kPlanFreshFor = std::chrono::seconds(1);
 constexpr size_t kRecoveriesShown = 100;
 constexpr base::Duration kKeeperReportsWithin = agent::kHeartbeatEvery + std::chrono::seconds(15);
 constexpr base::Duration kAskStoresEvery = std::chrono::seconds(3);
+
+struct SignOfLife {
+  catalog::Time at{0};  // by a keeper's clock; 0: there is none
+  bool recurs = false;  // its keeper would give another within a minute
+};
+
+// The last time at which a keeper saw the cluster of that timeline with a quorum. One that archives
+// nothing says so only in its verdicts.
+SignOfLife LastSignOfLife(const Backups& backups, const catalog::Inventory& inventory,
+                          const catalog::Timeline& timeline, catalog::Time now) {
+  const auto watched = inventory.watched.find(timeline);
+  SignOfLife sign{.at = restore::LastConfirmed(inventory, timeline).value_or(catalog::Time(0)),
+                  .recurs = watched != inventory.watched.end() && watched->second.first > 0};
+  const auto is_unseen = [](const repository::Cause& cause) {
+    using enum catalog::RiskKind;
+    return cause.kind == kClusterSilent || cause.kind == kClusterRefuses ||
+           cause.kind == kClusterUnknown || cause.kind == kQuorumLost ||
+           cause.kind == kHistoryDiverged;
+  };
+  for (const repository::KeeperRecord& keeper :
+       repository::ReadLastVerdicts(repository::RecordsOf(backups), now).keepers) {
+    if (keeper.diaries.empty()) continue;
+    const repository::Diary& diary = keeper.diaries.back();
+    if (diary.timeline != timeline.Name() ||
+        std::ranges::any_of(diary.spans.back().causes, is_unseen))
+      continue;
+    sign = {.at = std::max(sign.at, diary.to()), .recurs = sign.recurs || !diary.stopped};
+  }
+  return sign;
+}
 
 class RecoveryRun {
  public:
@@ -62,10 +92,10 @@ class RecoveryRun {
           fmt::format("the backups cannot be read: {}", base::Message(backups_.status())));
     }
     seen_.known = *std::move(known);
-    if (const auto timeline = catalog::Timeline::Parse(seen_.known.timeline)) {
-      confirmed_at_start_ =
-          restore::LastConfirmed(backups_->inventory(), *timeline).value_or(catalog::Time(0));
-    }
+    // Only hosts that are named can be new.
+    const auto timeline = catalog::Timeline::Parse(seen_.known.timeline);
+    if (timeline && !placement_.hosts.empty())
+      confirmed_at_start_ = LastSignOfLife(*backups_, backups_->inventory(), *timeline, began).at;
     RETURN_IF_ERROR(request_.check_only ? Check(began) : Recover(began));
     return std::move(result_);
   }
@@ -172,17 +202,16 @@ class RecoveryRun {
   }
 
   // No host may be able to reach a cluster that lives on, but its keepers still tell the stores.
-  // One that was archiving a moment ago gets the time to do so again.
+  // One that did so a moment ago gets the time to do so again.
   absl::Status CheckOldClusterIsSilent(catalog::Time began) const {
     const recover::Plan& plan = result_.plan;
     const auto old = catalog::Timeline::Parse(plan.journal.replaces);
     if (request_.rehearsal || !plan.LeavesAllHosts() || !backups_.ok() || !old.has_value())
       return absl::OkStatus();
-    const auto watched = backups_->inventory().watched.find(*old);
+    const SignOfLife last = LastSignOfLife(*backups_, backups_->inventory(), *old, clock_.Wall());
     base::Duration left{0};
-    if (watched != backups_->inventory().watched.end() && watched->second.first > 0)
-      left = std::min(kKeeperReportsWithin,
-                      watched->second.second + kKeeperReportsWithin - clock_.Wall());
+    if (last.recurs)
+      left = std::min(kKeeperReportsWithin, last.at + kKeeperReportsWithin - clock_.Wall());
     if (left > base::Duration(0)) {
       person_.progress(fmt::format("      waiting {} for word from the old cluster's keepers",
                                    text::SpanText(left)));
@@ -190,12 +219,13 @@ class RecoveryRun {
     for (const base::Duration end = clock_.Monotonic() + left;;) {
       const bool is_last = clock_.Monotonic() >= end;
       ASSIGN_OR_RETURN(const ledger::Catalog now, backups_->Load());
-      const auto confirmed = restore::LastConfirmed(now.inventory, *old);
-      if (confirmed.has_value() && *confirmed > std::max(began, confirmed_at_start_)) {
+      const catalog::Time confirmed =
+          LastSignOfLife(*backups_, now.inventory, *old, clock_.Wall()).at;
+      if (confirmed > std::max(began, confirmed_at_start_)) {
         return absl::AlreadyExistsError(fmt::format(
             "a keeper saw the old cluster at {}, so it still runs (split-brain risk), and no new "
             "keeper was started: stop it, or wipe these hosts and add --rehearsal",
-            text::TimeText(*confirmed)));
+            text::TimeText(confirmed)));
       }
       if (is_last) return absl::OkStatus();
       std::this_thread::sleep_for(std::min(kAskStoresEvery, end - clock_.Monotonic()));

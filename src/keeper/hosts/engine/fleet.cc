@@ -124,6 +124,17 @@ std::string MemberClient::WhyShutOut(const absl::Status& failure) const {
   return HandshakeFault(again.status());
 }
 
+capture::MemberState AsMemberState(const std::string& destination, const Response& one) {
+  return {.endpoint = destination,
+          .cluster_id = one.cluster_id,
+          .member_id = one.member_id,
+          .revision = one.revision,
+          .raft_index = one.raft_index,
+          .is_learner = one.learner,
+          .members = one.members,
+          .quorum = one.quorum ? absl::OkStatus() : absl::UnavailableError("no quorum")};
+}
+
 void CompareData(const std::vector<std::pair<const MemberClient*, Response*>>& serving,
                  size_t voters) {
   if (serving.size() < 2) return;

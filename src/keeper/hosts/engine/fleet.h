@@ -15,6 +15,7 @@
 #include "absl/status/statusor.h"
 #include "base/clock.h"
 #include "base/files.h"
+#include "capture/cluster.h"
 #include "client/client.h"
 #include "config/config.h"
 #include "engine/host.h"
@@ -57,6 +58,9 @@ class MemberClient {
   std::unique_ptr<client::Client> client_;
   base::Duration login_;
 };
+
+// For capture::Identify(), which alone decides which members are the cluster.
+capture::MemberState AsMemberState(const std::string& destination, const Response& response);
 
 // Notes in each response whether its member holds the same data as the others. Each member reads
 // its whole db.

@@ -112,21 +112,27 @@ class Search {
     return where_.gone.contains(NameOfMember(member));
   }
 
-  // The member whose list counts: one with a quorum, and of those the first. A wiped first member
-  // founds a cluster of its own with the same ids, so a longer list with that id goes before it.
-  const Node* Witness() const {
-    const Node* best = nullptr;
+  // Of the members that respond. The cluster is the one of the first host that may be meant.
+  capture::ClusterView View() const {
+    capture::HistoryMark known{.members = where_.members};
+    std::vector<capture::MemberState> members;
     for (const Node& node : nodes_) {
-      const std::optional<Response>& one = node.host.response;
-      if (!one || one->members.empty() || !IsExpected(*one)) continue;
-      const Response& other = best == nullptr ? *one : *best->host.response;
-      if (best == nullptr || (one->cluster_id == other.cluster_id &&
-                              std::pair(one->quorum, one->members.size()) >
-                                  std::pair(other.quorum, other.members.size()))) {
-        best = &node;
-      }
+      if (!node.host.response || !IsExpected(*node.host.response)) continue;
+      if (members.empty()) known.cluster_id = node.host.response->cluster_id;
+      members.push_back(AsMemberState(node.destination, *node.host.response));
     }
-    return best;
+    return capture::Identify(known, std::move(members));
+  }
+
+  // The host whose member's list counts.
+  const Node* Witness() const {
+    const Node* survivor = nullptr;
+    for (const capture::MemberState& member : View().members) {
+      if (member.members.empty() || absl::IsFailedPrecondition(member.quorum)) continue;
+      if (member.quorum.ok()) return Find(member.endpoint);
+      if (survivor == nullptr) survivor = Find(member.endpoint);
+    }
+    return survivor;
   }
 
   bool IsExpected(const Response& response) const {
@@ -170,10 +176,12 @@ class Search {
                               "check --host and the cluster's name",
                               own->cluster_id);
     }
+    const auto is_passed_over = [&](const capture::MemberState& member) {
+      return member.endpoint == node.destination && absl::IsFailedPrecondition(member.quorum);
+    };
     if (own && witness != nullptr &&
         (own->cluster_id != witness->host.response->cluster_id ||
-         (own->quorum && !own->members.empty() &&
-          !capture::HasMajorityOf(witness->host.response->members, own->members)))) {
+         std::ranges::any_of(View().members, is_passed_over))) {
       return base::MakeStatus(absl::StatusCode::kAlreadyExists,
                               "its member belongs to another cluster than that of {}: check --host",
                               witness->destination);
@@ -206,9 +214,10 @@ class Search {
       const std::string destination = DestinationOf(member);
       if (const absl::Status reached = Reached(destination); !reached.ok()) {
         if (!absl::IsUnavailable(reached)) return reached;
-        return absl::UnavailableError(
-            fmt::format("{}; if {} is elsewhere, add --host {}=SSH-DESTINATION",
-                        base::Message(reached), NameOfMember(member), NameOfMember(member)));
+        const std::string name = NameOfMember(member);
+        return absl::UnavailableError(fmt::format(
+            "{0}; if {1} is elsewhere, add --host {1}=SSH-DESTINATION{2}", base::Message(reached),
+            name, where_.may_go_without ? "; if it is gone for good, --gone " + name : ""));
       }
       Node& node = survey.nodes.emplace_back(*Find(destination));
       node.name = NameOfMember(member);

@@ -26,6 +26,7 @@ struct Where {
   std::map<std::string, std::string> named;  // destinations by member name
   std::vector<catalog::Member> members;      // by the backups; they count if no member responds
   std::set<std::string> gone;                // members that are left out, by name
+  bool may_go_without = false;               // the command has --gone
   std::set<uint64_t> cluster_ids;            // not empty: any other is another cluster
   std::set<std::string> paths;               // more files and folders to read into Host::files
   std::string facts;  // a script that changes nothing, and calls `fact NAME VALUE` for Host::facts

@@ -10,6 +10,7 @@
 #include <vector>
 
 #include "base/status.h"
+#include "base/testing.h"
 #include "recover/assume.h"
 #include "recover/by_hand.h"
 #include "recover/encryption.h"

@@ -32,17 +32,6 @@ std::vector<catalog::Member> VotersWithIds(const std::vector<uint64_t>& ids) {
   return voters;
 }
 
-capture::MemberState AsMemberState(const std::string& destination, const Response& one) {
-  return {.endpoint = destination,
-          .cluster_id = one.cluster_id,
-          .member_id = one.member_id,
-          .revision = one.revision,
-          .raft_index = one.raft_index,
-          .is_learner = one.learner,
-          .members = one.members,
-          .quorum = one.quorum ? absl::OkStatus() : absl::UnavailableError("no quorum")};
-}
-
 const Journal* NewestJournal(const Observations& seen) {
   const Journal* newest = nullptr;
   const auto rank = [](const Journal& one) { return std::tuple(one.generation, one.phase); };
@@ -90,7 +79,7 @@ std::optional<std::vector<catalog::Member>> ListedMembers(const Observations& se
                           MayBeSuccessors(known, response->members, response->revision) &&
                           2 * response->keys.value_or(known.keys) >= known.keys;
     if (succeeds || roster.Counts(known, *response))
-      candidates.push_back(AsMemberState(destination, *response));
+      candidates.push_back(engine::AsMemberState(destination, *response));
   }
   const capture::ClusterView view = capture::Identify(
       {.cluster_id = roster.cluster_id, .members = VotersWithIds(roster.member_ids)},
@@ -293,7 +282,7 @@ bool Roster::Counts(const Known& known, const Response& response) const {
     return !voters.empty() && !capture::IsInDoubt({.cluster_id = cluster_id,
                                                    .revision = known.revision,
                                                    .members = VotersWithIds(voters)},
-                                                  {AsMemberState("", response)});
+                                                  {engine::AsMemberState("", response)});
   };
   return continues(member_ids) || (journal.has_value() && continues(journal->member_ids)) ||
          (cluster_id == known.cluster_id && continues(VoterIds(known.members)));
@@ -362,7 +351,7 @@ Roster RosterOf(const Observations& seen, const Placement& placement) {
 capture::ClusterView ViewOf(const Observations& seen, const Roster& roster) {
   std::vector<capture::MemberState> members;
   for (const auto& [destination, host] : seen.hosts) {
-    if (host.response) members.push_back(AsMemberState(destination, *host.response));
+    if (host.response) members.push_back(engine::AsMemberState(destination, *host.response));
   }
   return capture::Identify({.cluster_id = roster.cluster_id,
                             .revision = seen.known.revision,
