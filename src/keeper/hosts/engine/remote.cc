@@ -180,6 +180,12 @@ std::string Quote(std::string_view text) {
   return word + "'";
 }
 
+std::string AfterTheJob(const std::string& script) {
+  return fmt::format(
+      "setsid flock -o /run/engram-recover.lock sh -c {} </dev/null >/dev/null 2>&1 8>&- &\n",
+      Quote(script));
+}
+
 Remote::Remote(std::string ssh, std::string destination)
     : ssh_(std::move(ssh)), destination_(std::move(destination)) {}
 

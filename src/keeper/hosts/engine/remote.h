@@ -26,6 +26,9 @@ inline constexpr char kDefaultSsh[] =
 // writes a line feed in a form that dash does not read.
 std::string Quote(std::string_view text);
 
+// For Remote::Change. Leaves `script` on the host, which runs it when the job has ended in any way.
+std::string AfterTheJob(const std::string& script);
+
 struct Transfer {
   std::string_view input;
   std::string input_file;   // in place of `input`

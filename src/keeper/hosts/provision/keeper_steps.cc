@@ -24,6 +24,7 @@ constexpr base::Duration kDrillTimeMax = std::chrono::hours(6);
 constexpr char kEndDaemons[] = R"sh(old=$(daemons "$config") tries=300
 if [ -n "$manifest" ]; then
   [ -e "$manifest" ] || mv "$held" "$manifest"
+  rm -f "$held"
 else
   systemctl daemon-reload 8>&-
   systemctl enable --quiet engram-keeper 8>&-
@@ -38,6 +39,33 @@ for pid in $old; do
 done
 rm -f "$mark"
 )sh";
+
+// A kubelet that has never reached an API server stops no pod.
+constexpr char kPauseDaemons[] = R"sh(: >"$mark"
+if [ -z "$manifest" ]; then
+  systemctl stop engram-keeper 8>&-
+elif [ -e "$manifest" ]; then
+  mkdir -p "${held%/*}"
+  mv -f "$manifest" "$held"
+fi
+tries=450
+while pids=$(daemons "$config"); [ -n "$pids" ]; do
+  [ $((tries -= 1)) -gt 0 ] || fail "its keeper does not end: kill process" $pids
+  [ "$tries" != 300 ] || kill $pids 2>/dev/null || true
+  sleep 0.2
+done
+)sh";
+constexpr char kResumeDaemon[] =
+    R"sh(if [ -z "$manifest" ]; then systemctl start engram-keeper; elif [ ! -e "$manifest" ]; then mv "$held" "$manifest"; fi
+)sh";
+
+std::string DaemonVariables(const engine::Node& node) {
+  const bool is_pod = node.setup.keeper == engine::Service::kStaticPod;
+  const std::string& manifest = node.setup.keeper_manifest;
+  return fmt::format("config={} manifest={} held={}\n", engine::Quote(node.setup.keeper_config),
+                     engine::Quote(is_pod ? manifest : ""),
+                     engine::Quote(is_pod ? engine::HeldPath(manifest) : ""));
+}
 
 // One connection for many scrapes.
 class KeeperWatch {
@@ -195,15 +223,17 @@ absl::StatusOr<KeeperState> AskKeeper(const engine::Fleet& fleet, const engine::
   return KeeperWatch(fleet, node).Ask(cluster);
 }
 
+engine::Task PauseKeeper(const engine::Node& node) {
+  const std::string variables = DaemonVariables(node);
+  return {node.name, node.destination,
+          engine::Script{engine::AfterTheJob(variables + kResumeDaemon) + variables +
+                         HostFunctions() + kPauseDaemons},
+          "its keeper is stopped"};
+}
+
 engine::Task StartKeeper(const engine::Node& node) {
-  const bool is_pod = node.setup.keeper == engine::Service::kStaticPod;
-  const std::string& manifest = node.setup.keeper_manifest;
-  return {
-      node.name, node.destination,
-      engine::Script{fmt::format(
-          "config={} manifest={} held={}\n{}{}", engine::Quote(node.setup.keeper_config),
-          engine::Quote(is_pod ? manifest : ""),
-          engine::Quote(is_pod ? engine::HeldPath(manifest) : ""), HostFunctions(), kEndDaemons)}};
+  return {node.name, node.destination,
+          engine::Script{DaemonVariables(node) + HostFunctions() + kEndDaemons}};
 }
 
 engine::Step RestartKeeper(const engine::Node& node, const std::string& cluster,

@@ -36,6 +36,10 @@ KeeperState KeeperStateOf(std::string_view metrics, const std::string& cluster);
 absl::StatusOr<KeeperState> AskKeeper(const engine::Fleet& fleet, const engine::Node& node,
                                       const std::string& cluster);
 
+// Stops the daemon of a pod or unit until StartKeeper. If the job is cut off before that, the host
+// starts it again by itself.
+engine::Task PauseKeeper(const engine::Node& node);
+
 // Ends the daemon that runs, if any, and has the kubelet or systemd start one.
 engine::Task StartKeeper(const engine::Node& node);
 

@@ -1,0 +1,318 @@
+#include "ops/keeper_job.h"
+
+#include <fmt/format.h>
+
+#include <algorithm>
+#include <sstream>
+#include <utility>
+
+#include "base/status.h"
+#include "config/load.h"
+#include "ops/backups.h"
+#include "ops/recover_stores.h"
+#include "provision/keeper_steps.h"
+#include "repository/verdict_recorder.h"
+#include "restore/members.h"
+#include "text/escape.h"
+
+namespace ops {
+namespace {
+
+// A keeper that has told the stores nothing for so long is taken not to run.
+constexpr base::Duration kKeeperHeardWithin = 5 * repository::kVerdictEvery;
+
+// What the stores say of a cluster's hosts.
+struct KnownHosts {
+  engine::Where where;
+  std::vector<std::string> keepers;  // the host names of those that run
+};
+
+absl::StatusOr<KnownHosts> KnownHostsOf(const Context& context) {
+  // What is wrong with the backups shows in the drill at the end.
+  Messages unheard;
+  const Context quiet{.env = context.env,
+                      .config = context.config,
+                      .cluster = context.cluster,
+                      .messages = unheard,
+                      .source_flags = context.source_flags,
+                      .kit = context.kit};
+  ASSIGN_OR_RETURN(const Backups backups, OpenBackups(quiet, Purpose::kCopy));
+  const recover::Known known = KnownHistory(backups.inventory());
+  KnownHosts hosts{.where = {.members = known.members, .cluster_ids = known.cluster_ids}};
+  const catalog::Time now = context.env.clock.Wall();
+  for (const repository::KeeperRecord& keeper :
+       repository::ReadLastVerdicts(repository::RecordsOf(backups), now).keepers) {
+    if (keeper.diaries.empty() || !keeper.retirements.empty()) continue;
+    const repository::Diary& last = keeper.diaries.back();
+    if (!last.stopped && now - last.to() < kKeeperHeardWithin) hosts.keepers.push_back(last.host);
+  }
+  return hosts;
+}
+
+// The flags for one of several clusters.
+absl::StatusOr<HostsRequest> HostsOfCluster(const KeepersRequest& request,
+                                            const std::vector<Context>& clusters,
+                                            const std::vector<KnownHosts>& known, size_t index) {
+  HostsRequest own = request.hosts;
+  if (clusters.size() == 1 || clusters[index].cluster.name == request.hosts_of) return own;
+  if (request.hosts_of.empty() && !own.hosts.empty())
+    return Failure(kUsage, fmt::format("--host {}: name its cluster too", own.hosts.front()));
+  own.hosts.clear();
+  std::set<std::string> names = own.gone;
+  for (const auto& [name, destination] : own.named) names.insert(name);
+  for (const std::string& name : names) {
+    const auto has_it = [&](const KnownHosts& one) {
+      return std::ranges::count(one.where.members, name, &catalog::Member::name) > 0;
+    };
+    if (request.hosts_of.empty() && std::ranges::count_if(known, has_it) != 1) {
+      return Failure(
+          kUsage, fmt::format("{} cluster has a member {}: name the cluster too",
+                              std::ranges::any_of(known, has_it) ? "more than one" : "no", name));
+    }
+    if (request.hosts_of.empty() && has_it(known[index])) continue;
+    own.gone.erase(name);
+    own.named.erase(name);
+  }
+  return own;
+}
+
+// Earlier releases refuse a configuration that names the kit's signer.
+absl::Status CheckKnowsKits(const engine::Node& node) {
+  const std::string image = provision::KeeperImage(node);
+  constexpr std::string_view kInTag = "-engram.";
+  const size_t at = image.rfind(kInTag);
+  const std::string version =
+      at == std::string::npos ? provision::ProgramsVersion(node) : image.substr(at + kInTag.size());
+  for (const char* old : {"0.1.", "0.2.", "0.3."}) {
+    if (!version.starts_with(old)) continue;
+    return Failure(kUsage, fmt::format("{}: its keeper is of release {}: upgrade it first, with "
+                                       "`engram-keeper protect`",
+                                       node.destination, version));
+  }
+  return absl::OkStatus();
+}
+
+absl::Status CheckAllAreFound(const KeeperJob& job, const engine::Survey& survey,
+                              const std::vector<std::string>& running, engine::Plan* plan) {
+  for (const std::string& host : running) {
+    const auto is_it = [&](const engine::Node& node) {
+      return restore::SameHost(node.host.hostname, host);
+    };
+    if (std::ranges::any_of(survey.nodes, is_it)) continue;
+    const std::string found = fmt::format("a keeper on {} also backs up the cluster", host);
+    if (!job.is_urgent && survey.gone.empty() && plan->only_by_hand.empty())
+      return Failure(kUnsafe, found + ": add --host with its ssh destination, or stop it");
+    plan->warnings.push_back(found + ", and is not changed");
+  }
+  return absl::OkStatus();
+}
+
+absl::StatusOr<engine::Plan> PlanForKeepers(const Context& context, const KeeperJob& job,
+                                            const std::vector<std::string>& running,
+                                            const engine::Survey& survey) {
+  const std::string& cluster = context.cluster.name;
+  engine::Plan plan{.found = {{"MEMBER", "HOST", "KEEPER"}}};
+  std::vector<engine::Node> keepers;
+  for (const engine::Node& node : survey.nodes) {
+    const std::string& path = node.setup.keeper_config;
+    if (!node.keeper && node.host.files.contains(path)) {
+      return WithExit(kUsage,
+                      base::Annotate(config::Parse(FoundKeeperOf(node).config, path).status(),
+                                     node.destination));
+    }
+    const bool has_one = node.keeper && node.keeper->FindCluster(cluster) != nullptr;
+    if (node.keeper && !has_one && node.member.id == 0) {
+      return Failure(kUnsafe, fmt::format("{}: its keeper backs up another cluster than `{}`: "
+                                          "check --host",
+                                          node.destination, cluster));
+    }
+    const char* const kinds[] = {"started in another way", "static pod", "unit"};
+    plan.found.push_back({node.name, node.destination,
+                          has_one ? kinds[static_cast<size_t>(node.setup.keeper)] : "none"});
+    if (!has_one) continue;
+    RETURN_IF_ERROR(CheckKnowsKits(node));
+    RETURN_IF_ERROR(ParseKeeper(FoundKeeperOf(node)).status());
+    keepers.push_back(node);
+    if (node.setup.keeper == engine::Service::kUnknown)
+      plan.only_by_hand =
+          "the keeper of " + node.name + " is neither a static pod nor Engram's unit";
+  }
+  for (const catalog::Member& member : survey.gone)
+    plan.found.push_back({member.name, "-", "left out"});
+  if (keepers.empty())
+    plan.only_by_hand = fmt::format("no keeper of `{}` is a static pod or Engram's unit", cluster);
+  RETURN_IF_ERROR(CheckAllAreFound(job, survey, running, &plan));
+  RETURN_IF_ERROR(job.plan(context, survey, keepers, &plan));
+  return plan;
+}
+
+void AddResult(JobResult next, JobResult* all) {
+  using End = engine::Outcome::End;
+  engine::Plan& plan = all->run.plan;
+  plan.summary += (plan.summary.empty() ? "" : " ") + next.run.plan.summary;
+  const auto append = [](auto& to, auto& from, bool skip_first = false) {
+    to.insert(to.end(), from.begin() + (skip_first ? 1 : 0), from.end());
+  };
+  append(plan.found, next.run.plan.found, /*skip_first=*/!plan.found.empty());
+  append(plan.warnings, next.run.plan.warnings);
+  append(plan.steps, next.run.plan.steps);
+  append(all->run.taken, next.run.taken);
+  if (next.run.end == End::kNothingToDo || all->run.end == End::kByHand) return;
+  all->run.end = next.run.end;
+  all->outcome = std::move(next.outcome);
+}
+
+class ClustersRun {
+ public:
+  ClustersRun(const std::vector<Context>& clusters, const KeepersRequest& request,
+              const KeeperJob& job)
+      : clusters_(clusters), request_(request), job_(job) {}
+
+  absl::StatusOr<JobResult> Run() {
+    for (const Context& context : clusters_) {
+      auto known = KnownHostsOf(context);
+      if (!known.ok()) return OfCluster(context, known.status());
+      known_.push_back(*std::move(known));
+    }
+    const engine::Operator& person = request_.hosts.person;
+    if (clusters_.size() == 1) return RunOne(0, person);
+
+    std::vector<std::string> plans(clusters_.size());
+    JobResult looked;
+    for (size_t i = 0; i < clusters_.size(); ++i) {
+      engine::Operator reader = person;
+      reader.confirm = [&](const std::string& plan) {
+        plans[i] = plan;
+        return false;
+      };
+      ASSIGN_OR_RETURN(JobResult result, RunOne(i, reader));
+      AddResult(std::move(result), &looked);
+    }
+    if (looked.run.end != engine::Outcome::End::kDeclined) return looked;
+    const size_t first = interrupted_.value_or(0);
+    std::string shown;
+    for (size_t i = first; i < plans.size(); ++i)
+      shown += (shown.empty() || plans[i].empty() ? "" : "\n") + plans[i];
+    if (!person.confirm(shown)) return looked;
+
+    engine::Operator agreed = person;
+    agreed.warn = [](const std::string&) {};
+    agreed.confirm = [&](const std::string& plan) {
+      person.progress(plan.substr(0, plan.find('\n')));
+      return true;
+    };
+    JobResult done;
+    for (size_t i = first; i < clusters_.size() && done.outcome.ok(); ++i) {
+      ASSIGN_OR_RETURN(JobResult result, RunOne(i, agreed));
+      AddResult(std::move(result), &done);
+    }
+    return done;
+  }
+
+ private:
+  absl::Status OfCluster(const Context& context, const absl::Status& status) const {
+    return clusters_.size() == 1 ? status
+                                 : base::Annotate(status, "cluster " + context.cluster.name);
+  }
+
+  absl::StatusOr<JobResult> RunOne(size_t i, const engine::Operator& person) {
+    const Context& context = clusters_[i];
+    ASSIGN_OR_RETURN(HostsRequest hosts, HostsOfCluster(request_, clusters_, known_, i));
+    hosts.person = person;
+    std::string names;
+    for (const Context& one : clusters_) names += one.cluster.name + " ";
+    const auto plan_for = [&](const engine::Fleet&, const engine::Survey& survey) {
+      if (survey.unfinished && !interrupted_ && job_.continues && job_.continues(context, survey)) {
+        const auto noted = survey.unfinished->notes.find("clusters");
+        if (noted != survey.unfinished->notes.end() && noted->second == names) interrupted_ = i;
+      }
+      absl::StatusOr<engine::Plan> plan = PlanForKeepers(context, job_, known_[i].keepers, survey);
+      if (plan.ok()) plan->notes["clusters"] = names;
+      return plan;
+    };
+    engine::Job job{.name = job_.name, .where = known_[i].where, .plan = plan_for};
+    job.where.facts = provision::FactsScript() + job_.facts;
+    job.where.may_go_without = true;
+    auto result = RunJob(context, hosts, std::move(job));
+    if (!result.ok()) return OfCluster(context, result.status());
+    result->outcome = OfCluster(context, result->outcome);
+    return result;
+  }
+
+  const std::vector<Context>& clusters_;
+  const KeepersRequest& request_;
+  const KeeperJob& job_;
+  std::vector<KnownHosts> known_;
+  std::optional<size_t> interrupted_;  // the first cluster whose hosts say so
+};
+
+}  // namespace
+
+absl::StatusOr<JobResult> RunKeeperJob(const std::vector<Context>& clusters,
+                                       const KeepersRequest& request, const KeeperJob& job) {
+  if (clusters.empty() || clusters.front().kit.empty())
+    return Failure(kUsage, job.name + ": give the recovery kit with --kit");
+  return ClustersRun(clusters, request, job).Run();
+}
+
+FoundKeeper FoundKeeperOf(const engine::Node& node) {
+  const auto text = [&](const std::string& path) {
+    return engine::ContentOf(node.host.files, path);
+  };
+  return {.host = node.name,
+          .config_path = node.setup.keeper_config,
+          .config = text(node.setup.keeper_config),
+          .identity = node.keeper ? text(node.keeper->encryption.identity_file) : "",
+          .signing_key = node.keeper ? text(node.keeper->signing_key_file) : ""};
+}
+
+absl::Status ChangeKeeper(const engine::Doing& doing, const engine::Node& node,
+                          const std::string& cluster, const KeeperChange& change,
+                          std::vector<engine::Put> more) {
+  const engine::FileSet& files = node.host.files;
+  const engine::File& settings = files.at(node.setup.keeper_config);
+  for (const KeeperChange::File& file : change.write)
+    more.push_back({file.path, {.content = file.content}, /*replace=*/true});
+  std::string text = FoundKeeperOf(node).config;
+  for (engine::Put& put : more) {
+    const auto old = files.find(put.path);
+    if (old != files.end()) put.file.mode = old->second.mode;
+    put.file.user = (old == files.end() ? settings : old->second).user;
+    put.file.group = (old == files.end() ? settings : old->second).group;
+    if (put.path == node.setup.keeper_config) text = put.file.content;
+  }
+  ASSIGN_OR_RETURN(const auto loaded, config::Parse(text, node.setup.keeper_config));
+  ASSIGN_OR_RETURN(const std::vector<engine::Put> daemon,
+                   provision::DaemonFiles(node, loaded.config, /*image=*/""));
+  more.insert(more.end(), daemon.begin(), daemon.end());
+
+  std::vector<engine::Task> tasks =
+      provision::RestartKeeper(node, cluster, std::move(more), /*keep_old=*/false).tasks;
+  // First, since only a keeper that is not changed yet says what is to be removed.
+  std::string removal;
+  for (const std::string& path : change.remove) removal += "rm -f " + engine::Quote(path) + "\n";
+  if (!removal.empty())
+    tasks.insert(tasks.begin(),
+                 {.destination = node.destination, .action = engine::Script{removal}});
+  for (engine::Task& task : tasks) task.name = task.done = "";
+  return engine::Stepper(doing.fleet, doing.say, /*token=*/"").Do(tasks);
+}
+
+void TellOfKit(const engine::Doing& doing, const OpenedKit& kit) {
+  std::istringstream lines(SaveKitText(kit));
+  for (std::string line; std::getline(lines, line);) {
+    if (!line.empty()) doing.say(line);
+  }
+}
+
+std::string ByHandText(const std::string& command, const std::vector<engine::Node>& keepers) {
+  std::string text =
+      "# Without ssh, this does all that concerns the kit and the stores, for keepers whose files\n"
+      "# this machine has. Give --keeper for each, and restart each afterwards.\n" +
+      command;
+  const std::string usual = engine::Setup().keeper_config;
+  return text + " --keeper " +
+         text::ShellQuote(keepers.empty() ? usual : keepers.front().setup.keeper_config);
+}
+
+}  // namespace ops

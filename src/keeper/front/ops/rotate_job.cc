@@ -1,0 +1,165 @@
+#include "ops/rotate_job.h"
+
+#include <fmt/format.h>
+
+#include <algorithm>
+#include <utility>
+
+#include "base/status.h"
+#include "base/time_text.h"
+#include "provision/keeper_steps.h"
+#include "text/escape.h"
+#include "text/format.h"
+
+namespace ops {
+namespace {
+
+// Later, the same command may be meant for another theft, and must replace the keys again.
+constexpr base::Duration kSameRotationWithin = std::chrono::hours(1);
+
+const char* RenewalCommand(Renewal why) {
+  if (why == Renewal::kStolen) return "keys rotate --stolen";
+  return why == Renewal::kUpgrade ? "keys upgrade" : "keys rotate";
+}
+
+class RotationPlanner {
+ public:
+  RotationPlanner(Renewal why, std::optional<OpenedKit>* kit) : why_(why), kit_(*kit) {}
+
+  absl::Status Plan(const Context& context, const engine::Survey& survey,
+                    const std::vector<engine::Node>& keepers, engine::Plan* plan) {
+    const std::string& cluster = context.cluster.name;
+    ASSIGN_OR_RETURN(const config::Kit given, ReadKit(context.env.files, context.kit));
+    const auto knows_kit = [&](const engine::Node& node) {
+      return node.keeper->kit_signer == given.Signer();
+    };
+    if (why_ == Renewal::kUpgrade && given.signing && !survey.unfinished && !keepers.empty() &&
+        std::ranges::all_of(keepers, knows_kit)) {
+      plan->summary = fmt::format("The kit signs for the keepers of {} already.", cluster);
+      return absl::OkStatus();
+    }
+    const std::optional<OpenedKit> begun = KitOfEarlierRun(context, survey);
+    plan->summary = begun ? fmt::format("Finishing `{}` for cluster {}, begun by {}.",
+                                        RenewalCommand(why_), cluster, survey.unfinished->by)
+                          : Summary(cluster, keepers.size());
+    if (begun) {
+      kit_ = begun;
+    } else {
+      plan->notes = {{"command", RenewalCommand(why_)},
+                     {"began", base::Rfc3339(context.env.clock.Wall())},
+                     {"signer", ""}};
+      plan->steps.push_back(BeginStep(context, keepers));
+    }
+    for (const engine::Node& node : keepers) plan->steps.push_back(KeeperStep(context, node));
+    const auto finish = [this, &context](const engine::Doing&) {
+      return FinishRotation(WithNewKit(context));
+    };
+    plan->steps.push_back(
+        {.title = why_ == Renewal::kStolen
+                      ? "Sign the list of what the old keys have written, for the last time"
+                      : "Record in the stores that every keeper is changed",
+         .tasks = {{.action = engine::Call{finish, "# The first command has done this."}}}});
+    if (!keepers.empty())
+      plan->steps.push_back(provision::AwaitProtected(keepers, cluster, provision::Drill::kFresh));
+    return absl::OkStatus();
+  }
+
+  bool Continues(const Context& context, const engine::Survey& survey) const {
+    return KitOfEarlierRun(context, survey).has_value();
+  }
+
+ private:
+  std::string Summary(const std::string& cluster, size_t count) const {
+    const std::string keepers = text::Counted(count, "keeper");
+    if (why_ == Renewal::kUpgrade)
+      return fmt::format("Cluster {}: the kit gets a key that signs for its {}.", cluster, keepers);
+    if (why_ == Renewal::kRoutine)
+      return fmt::format("Cluster {}: new keys for {}. No backup is rewritten.", cluster, keepers);
+    return fmt::format(
+        "Cluster {}: a new kit, and new keys for {}; the old ones are revoked. Leave out a host "
+        "that "
+        "the thief may still have, with --gone NAME.",
+        cluster, keepers);
+  }
+
+  // The stores cannot tell a rotation that lacks only its drill from one that is long finished.
+  std::optional<OpenedKit> KitOfEarlierRun(const Context& context,
+                                           const engine::Survey& survey) const {
+    if (!survey.unfinished) return std::nullopt;
+    std::map<std::string, std::string> notes = survey.unfinished->notes;
+    const catalog::Time began = base::ParseRfc3339(notes["began"]).value_or(catalog::Time(0));
+    if (notes["command"] != RenewalCommand(why_) ||
+        context.env.clock.Wall() - began > kSameRotationWithin) {
+      return std::nullopt;
+    }
+    const std::string beside =
+        base::JoinPath(FolderOfKit(context.kit), base::BaseName(notes["kit"]));
+    for (const std::string& path : {context.kit, beside}) {
+      const absl::StatusOr<config::Kit> kit = ReadKit(context.env.files, path);
+      if (!kit.ok() || !kit->signing || kit->Signer() != notes["signer"]) continue;
+      OpenedKit opened = OpenedAs(path, *kit, context.config);
+      opened.must_be_saved = path != context.kit;
+      return opened;
+    }
+    return std::nullopt;
+  }
+
+  Context WithNewKit(const Context& context) const {
+    return kit_->ContextOf(context.env, context.cluster.name, context.messages);
+  }
+
+  engine::Step BeginStep(const Context& context, const std::vector<engine::Node>& keepers) {
+    ClusterKeepers found{.cluster = context.cluster.name};
+    for (const engine::Node& node : keepers) found.keepers.push_back(FoundKeeperOf(node));
+    const auto begin = [this, &context, found](const engine::Doing& doing) -> absl::Status {
+      ASSIGN_OR_RETURN(kit_, BeginRotation(context, why_, {found}));
+      TellOfKit(doing, *kit_);
+      ASSIGN_OR_RETURN(const config::Kit kit, ReadKit(context.env.files, kit_->path));
+      RETURN_IF_ERROR(doing.note("kit", base::BaseName(kit_->path)));
+      return doing.note("signer", kit.Signer());
+    };
+    const std::string command = fmt::format("engram-keeper {} --kit {}", RenewalCommand(why_),
+                                            text::ShellQuote(context.kit));
+    const char* const titles[] = {
+        "Write a kit that can sign, and endorse the keepers' keys",
+        "Make a new identity, and add it to the keyring in the stores",
+        "Write a new kit, sign the list of the existing backups, and revoke the old keys"};
+    return {.title = titles[static_cast<size_t>(why_)],
+            .tasks = {{.action = engine::Call{begin, ByHandText(command, keepers)}}}};
+  }
+
+  engine::Step KeeperStep(const Context& context, const engine::Node& node) {
+    const auto renew = [this, &context, node](const engine::Doing& doing) -> absl::Status {
+      ASSIGN_OR_RETURN(const KeeperChange change,
+                       RenewKeeper(WithNewKit(context), FoundKeeperOf(node)));
+      if (change.empty() && !provision::RestartIsDue(node)) return absl::OkStatus();
+      return ChangeKeeper(doing, node, context.cluster.name, change);
+    };
+    const std::string by_hand = fmt::format(
+        "# Put back {} and its key files if they were changed elsewhere, and restart the keeper.",
+        node.setup.keeper_config);
+    return {.title = fmt::format("{} the keeper of {}, and restart it",
+                                 why_ == Renewal::kUpgrade ? "Name the kit to" : "Give new keys to",
+                                 node.name),
+            .tasks = {{node.name, node.destination, engine::Call{renew, by_hand}, "done"}}};
+  }
+
+  const Renewal why_;
+  std::optional<OpenedKit>& kit_;
+};
+
+}  // namespace
+
+absl::StatusOr<KeepersResult> RotateKeys(const std::vector<Context>& clusters,
+                                         const KeepersRequest& request, Renewal why) {
+  KeepersResult result;
+  RotationPlanner planner(why, &result.kit);
+  const KeeperJob job{.name = why == Renewal::kUpgrade ? "keys upgrade" : "keys rotate",
+                      .is_urgent = why == Renewal::kStolen,
+                      .plan = std::bind_front(&RotationPlanner::Plan, &planner),
+                      .continues = std::bind_front(&RotationPlanner::Continues, &planner)};
+  ASSIGN_OR_RETURN(result.job, RunKeeperJob(clusters, request, job));
+  return result;
+}
+
+}  // namespace ops

@@ -1,0 +1,203 @@
+"""`keys rotate` and `store move` on hosts with real members and keepers."""
+import itertools
+import json
+import shutil
+import signal
+
+import pytest
+from engram_testing import wait_for
+from harness.ssh_hosts import KEEPER
+from test_protect import CHANGES, POD, UNREACHABLE, UNSAFE, USAGE, daemons, new_plane, operator, set_up_of  # noqa: F401
+from test_recover import move
+
+# ruff: noqa: F811
+
+
+def job(operator, plane, *words, kit=None):
+    return [*words, f"--kit={kit or operator.kit}", plane.ssh_flag(), "--timeout=2m"]
+
+
+def move_words(operator, prefix="new"):
+    return "store", "move", f"s3://backups/{prefix}", f"--to-option=endpoint={operator.bucket.url}"
+
+
+def keys_of(plane):
+    return [host.path(f"{KEEPER}/{name}").read_text() for host in plane.members for name in ("identity", "signing-key")]
+
+
+def backups_in(operator, prefix):
+    return {key.removeprefix(prefix): data for key, data in operator.bucket.objects().items() if key.startswith(prefix) and "/fulls/" in key}
+
+
+def value(operator, name, key, revision, *flags):
+    return operator.run("get", name, key, f"--at={revision}", *flags).stdout.strip()
+
+
+def test_new_keys_and_a_new_store_leave_the_first_kit_valid(new_plane, operator):
+    plane = new_plane(("m1", "m2"))
+    first, second = plane.members
+    first_day = plane.put("/first-day")
+    operator.protect(plane)
+    kit, old_keys, snapshots = operator.kit.read_text(), keys_of(plane), backups_in(operator, "fleet/")
+
+    def refusal(status, *words):
+        before = [set_up_of(host) for host in plane.hosts], daemons(plane)
+        done = operator.run(*job(operator, plane, *words, "--yes"))
+        (line,) = done.stderr.splitlines()
+        assert done.returncode == status and before == ([set_up_of(host) for host in plane.hosts], daemons(plane))
+        return line
+
+    with plane.hook(f'[ "$1" != {second.destination} ] || set -- nowhere "$2"'):
+        assert "--gone m2" in refusal(UNREACHABLE, "keys", "rotate")
+    assert "no member m9" in refusal(USAGE, "keys", "rotate", "--gone=m9")
+    assert "nowhere" in refusal(UNREACHABLE, "store", "move", "/mnt/nowhere/backups")
+    assert "drill run" in operator.ok(*job(operator, plane, "keys", "rotate", "--print"))
+    assert operator.run(*job(operator, plane, "keys", "rotate")).returncode == UNSAFE and keys_of(plane) == old_keys
+
+    rotated = json.loads(operator.ok(*job(operator, plane, "keys", "rotate", "--yes", "-o", "json")))
+    assert rotated["result"] == "done" and not rotated["new_kit"] and not set(keys_of(plane)) & set(old_keys)
+    assert snapshots and snapshots.items() < backups_in(operator, "fleet/").items(), "none is rewritten, and the drill's is new"
+    assert not list(first.path(KEEPER).glob(".*"))
+
+    moved = json.loads(operator.ok(*job(operator, plane, *move_words(operator), "--yes", "-o", "json")))
+    assert moved["new_kit"] and backups_in(operator, "fleet/").items() < backups_in(operator, "new/").items()
+    left = backups_in(operator, "fleet/")
+    operator.check_backed_up(plane)
+    assert operator.kit.read_text() == kit and backups_in(operator, "fleet/") == left
+    assert second.sh(f"engram-keeper get /first-day --at {first_day}") == "x\n"
+    running = daemons(plane)
+    assert json.loads(operator.ok(*job(operator, plane, *move_words(operator), "-o", "json")))["result"] == "nothing to do"
+    assert daemons(plane) == running
+
+
+@pytest.mark.slow
+def test_keepers_that_are_started_in_another_way_are_left_alone(new_plane, operator):
+    plane = new_plane(("m1",))
+    operator.protect(plane)
+    (host,) = plane.members
+    host.path(POD).unlink()
+    before = set_up_of(host), operator.kit.read_text()
+    for words in (("keys", "rotate"), move_words(operator)):
+        done = operator.run(*job(operator, plane, *words, "--yes"))
+        assert done.returncode == USAGE and "nothing was changed" in done.stderr and f"--keeper {KEEPER}/keeper.yaml" in done.stdout
+    assert before == (set_up_of(host), operator.kit.read_text()) and not backups_in(operator, "new/")
+
+
+@pytest.mark.slow
+def test_a_keeper_that_cannot_use_the_new_store_is_put_back(new_plane, operator):
+    plane = new_plane(("m1",))
+    operator.protect(plane)
+    (host,) = plane.members
+    settings = host.path(f"{KEEPER}/keeper.yaml").read_text()
+    spoil = f"""case $2 in *'does not end: kill it'*) sed -i 's/prefix: "*new"*/prefix: [/' {host.path(KEEPER)}/keeper.yaml;; esac"""
+    with plane.hook(spoil):
+        done = operator.run(*job(operator, plane, *move_words(operator), "--yes"), "--timeout=20s")
+    assert done.returncode == UNREACHABLE and "the step was undone" in done.stderr and host.path(f"{KEEPER}/keeper.yaml").read_text() == settings
+    operator.ok(*job(operator, plane, *move_words(operator), "--yes"))
+    operator.check_backed_up(plane)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(("what", "units"), [("rotate", True), ("stolen", False), ("move", False)])
+def test_a_job_that_is_killed_anywhere_is_finished_by_running_it_again(new_plane, operator, what, units):
+    plane = new_plane(("m1",), units=units)
+    first_day = plane.put("/first-day")
+    operator.protect(plane)
+    old_keys = keys_of(plane)
+    words = {"rotate": ("keys", "rotate"), "stolen": ("keys", "rotate", "--stolen"), "move": move_words(operator)}[what]
+    command = job(operator, plane, *words, "--yes")
+
+    # At the start of each step in turn, and then before each command that changes the host.
+    killed = set()
+    while not any("drill" in title for title in killed):
+        with operator.start(*command) as process:
+            titles = (line.split("] ")[1] for line in process.stdout if line.startswith("["))
+            killed.add(next(title for title in titles if title not in killed))
+            process.kill()
+        wait_for("a keeper", lambda: all(daemons(plane)))
+    assert len(killed) >= 4
+    assert operator.run(*command).returncode == 0
+    kits = sorted(operator.folder.glob("recovery-kit*"))
+    assert len(kits) == (1 if what == "rotate" else 2), kits
+
+    command = job(operator, plane, *(move_words(operator, "newer") if what == "move" else words), "--yes", kit=kits[-1])
+    for survived in itertools.count():
+        (plane.folder / "count").write_text("")
+        with plane.hook(f"""case $2 in {CHANGES}) echo >>"$folder/count"; [ "$(wc -l <"$folder/count")" -le {survived} ] || kill -KILL $PPID;; esac"""):
+            done = operator.run(*command)
+        if done.returncode != -signal.SIGKILL:
+            break
+        wait_for("a keeper", lambda: all(daemons(plane)))
+    assert done.returncode == 0 and survived > 3
+
+    kits = sorted(operator.folder.glob("recovery-kit*"))
+    assert len(kits) == (1 if what == "rotate" else 3), kits
+    kit = f"--kit={kits[-1] if what == 'stolen' else operator.kit}"
+    operator.check_backed_up(plane, "prod", kit)
+    assert value(operator, "prod", "/first-day", first_day, kit) == "x"
+    assert (keys_of(plane) == old_keys) == (what == "move")
+    operator.ok("verify", "--all", "--deep", kit)
+
+
+@pytest.mark.slow
+def test_a_second_operator_is_refused_whatever_the_job(new_plane, operator):
+    plane = new_plane(("m1",))
+    operator.protect(plane)
+    with plane.hook(f'case $2 in {CHANGES}) touch "$folder/waits"; while [ -e "$folder/hook" ]; do sleep 0.1; done;; esac'):
+        first = operator.start(*job(operator, plane, "keys", "rotate", "--yes"))
+        wait_for("the first job", (plane.folder / "waits").exists)
+        for words in (move_words(operator), ("recover", "--to=1")):
+            done = operator.run(*job(operator, plane, *words, "--yes"))
+            assert done.returncode == UNSAFE and "another job is running" in done.stderr and "`keys rotate`" in done.stderr
+    first.communicate()
+    assert first.returncode == 0
+
+
+def joint_ssh(*planes):
+    """One ssh for planes whose hosts have different numbers."""
+    for plane in planes[1:]:
+        for host in plane.hosts:
+            shutil.copy(plane.folder / "up" / host.destination, planes[0].folder / "up")
+
+
+@pytest.mark.slow
+def test_a_fleet_goes_through_a_rotation_a_move_a_theft_and_a_total_loss(new_plane, operator):
+    prod, other = new_plane(("m1", "m2", "m3")), new_plane((), units=True)
+    for _ in range(6):
+        other.new_host().stop()
+    other.create(("s1",), keepers=False)
+    other.hosts = other.members[:]
+    first_day = prod.put("/first-day")
+    operator.protect(prod)
+    operator.protect(other, f"--kit={operator.kit}", name="search")
+    joint_ssh(prod, other)
+
+    old_keys = keys_of(prod) + keys_of(other)
+    with prod.hook(f'[ "$1" != {other.members[0].destination} ] || set -- nowhere "$2"'):
+        assert "cluster search" in operator.run(*job(operator, prod, "keys", "rotate", "--yes")).stderr
+    assert keys_of(prod) + keys_of(other) == old_keys
+    operator.ok(*job(operator, prod, "keys", "rotate", "--yes"))
+    assert not set(keys_of(prod) + keys_of(other)) & set(old_keys)
+    operator.ok(*job(operator, prod, *move_words(operator), "--yes"))
+    operator.check_backed_up(other, "search")
+    assert value(operator, "prod", "/first-day", first_day, f"--kit={operator.kit}") == "x"
+
+    # The thief has m3, whose keeper goes on, and the kit.
+    stolen = prod.members.pop()
+    loot = keys_of(prod)
+    kit = json.loads(operator.ok(*job(operator, prod, "keys", "rotate", "--stolen", "--gone=m3", "--yes", "-o", "json")))["recovery_kit"]
+    assert not set(keys_of(prod)) & set(loot)
+    operator.check_backed_up(other, "search", f"--kit={kit}")
+    stolen.path(POD).unlink()
+    wait_for("its keeper to stop", lambda: not stolen.run("grep -lx engram-keeper /proc/[0-9]*/comm").stdout)
+    prod.members[0].ctl("member", "remove", f"{stolen.ctl('endpoint', 'status')[0]['Status']['header']['member_id']:x}", parse=str)
+    secret = prod.put("/after-the-theft")
+    prod.back_up()
+    assert stolen.run(f"engram-keeper get /after-the-theft --at {secret} --trust-any-signer").stdout == ""
+    assert value(operator, "prod", "/after-the-theft", secret, f"--kit={operator.kit}", "--trust-any-signer") == ""
+    assert value(operator, "prod", "/after-the-theft", secret, f"--kit={kit}") == "x"
+
+    for host in prod.hosts:
+        host.stop()
+    flags = [move(prod, host) for host in list(prod.members)]
+    assert json.loads(operator.ok(*job(operator, prod, "recover", "prod", *flags, "--yes", "-o", "json", kit=kit)))["passed"]
