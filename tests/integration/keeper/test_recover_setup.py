@@ -1,5 +1,6 @@
 """What `recover` gives a rebuilt host, what it takes from a crashed one, and what a rehearsal leaves alone."""
 import json
+import re
 import shutil
 import signal
 from collections.abc import Iterator
@@ -175,6 +176,6 @@ def test_no_keeper_starts_while_the_old_cluster_is_still_backed_up(plane: Plane,
     if archives:
         wait_for("the archive", lambda: any(b'"watched_revision":2' in head.read_bytes() for head in plane.folder.glob("store/prod/*/*/log/head*")))
     else:
-        wait_for("a verdict", lambda: any(b'"timeline":"' in one.read_bytes().replace(b'"timeline":""', b"") for one in plane.folder.glob("store/prod=verdicts/**/*.json")))
+        wait_for("a verdict", lambda: any(re.search(rb'"timeline":"\w', one.read_bytes()) for one in plane.folder.glob("store/prod=verdicts/*/*")))
     assert "a keeper saw the old cluster" in plane.refusal(UNSAFE, move(plane, production), "--timeout=30s")
     assert not list(plane.folder.glob("store/prod=ended/*")) and len(list(plane.folder.glob("store/prod/*-*"))) == 1
