@@ -194,7 +194,7 @@ class Protection {
     if (issues && survey.cluster_id != 0) RETURN_IF_ERROR(FindBackupsInBuckets(&findings));
     if (upgrades && request_.kit.exists) findings.upgradable = OpenEarlierKit();
     ASSIGN_OR_RETURN(engine::Plan plan, protect::Decide(survey, request_, findings, work_));
-    if (!issues || upgrades || !plan.only_by_hand.empty()) return plan;
+    if (!protect::OpensKit(survey, request_.kit) || !plan.only_by_hand.empty()) return plan;
     RETURN_IF_ERROR(FillStandIn(survey));
     RETURN_IF_ERROR(CheckClusterFitsKit(env_, request_.kit.path, request_.cluster, stores_,
                                         messages_, stand_in_));

@@ -183,7 +183,7 @@ class Planner {
     } else if (!new_.empty() && !kit.exists) {
       AddKitCall(fmt::format("Make the recovery kit {}, which stays on this machine", kit.path),
                  kit_.open);
-    } else if (!new_.empty()) {
+    } else if (OpensKit(survey_, kit)) {
       AddKitCall(kit.has_cluster || !old_.empty()
                      ? fmt::format("Open the recovery kit {}", kit.path)
                      : fmt::format("Add {} to the recovery kit {}", request_.cluster, kit.path),
@@ -347,6 +347,10 @@ bool UpgradesKit(const engine::Survey& survey) {
 
 bool IssuesKeys(const engine::Survey& survey) {
   return !std::ranges::all_of(survey.nodes, HasKeeper);
+}
+
+bool OpensKit(const engine::Survey& survey, const Kit& kit) {
+  return !UpgradesKit(survey) && (IssuesKeys(survey) || (survey.unfinished && !kit.signer.empty()));
 }
 
 absl::StatusOr<engine::Plan> Decide(const engine::Survey& survey, const Request& request,

@@ -15,6 +15,9 @@ inline constexpr char kJob[] = "protect";
 bool UpgradesKit(const engine::Survey& survey);
 // Whether it has to make keys for some node.
 bool IssuesKeys(const engine::Survey& survey);
+// Whether it makes or opens the kit without an upgrade. A run that was cut off may have written a
+// new copy of it, which the run that finishes must name.
+bool OpensKit(const engine::Survey& survey, const Kit& kit);
 
 // The steps refer to `kit`, which outlives them. Each error is one line:
 //   InvalidArgument      the stores would not protect it

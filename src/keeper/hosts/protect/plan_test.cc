@@ -141,7 +141,7 @@ TEST_F(ProtectPlanTest, AProtectedClusterGetsNoStepEvenWithoutTheReleasesFiles) 
 TEST_F(ProtectPlanTest, WhatIsNotKnownToBeProtectedGetsTheFinalCheck) {
   GiveKeepers();
   survey_.unfinished.emplace();
-  EXPECT_THAT(Titles(), ElementsAre(StartsWith("Wait until")));
+  EXPECT_THAT(Titles(), ElementsAre(StartsWith("Open the recovery kit"), StartsWith("Wait until")));
   survey_.unfinished.reset();
   probe(2).keeper->tested = false;
   EXPECT_THAT(Titles(), ElementsAre(StartsWith("Wait until")));
