@@ -18,6 +18,7 @@
 #include "protect.h"
 #include "rotate.h"
 #include "source.h"
+#include "working.h"
 
 namespace keeper {
 namespace {
@@ -123,6 +124,7 @@ int main(int argc, char** argv) {
   if (const int refused = keeper::RefusePrivateKeys(arguments); refused != 0) return refused;
   keeper::Command root = keeper::RootCommand();
   keeper::AddSourceFlags(&root);
+  keeper::ShowCommandsAtWork(&root);
   const int code = engramctl::RunCommandLine(root, "engram-keeper", arguments);
   int status = code == engramctl::kExitBadArguments ? keeper::kUsage : code;
   // An export on a full disk must not pass for a whole one.

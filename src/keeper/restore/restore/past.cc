@@ -87,8 +87,8 @@ absl::StatusOr<Moment> Moment::Open(base::Files& files, base::Clock& clock, base
   moment.impl_ = std::make_unique<Impl>(files, random, dir);
   const Plan plan = MakePlan(inventory, point, std::chrono::minutes(1), clock.Wall());
   const std::string& path = moment.impl_->file.path();
-  ASSIGN_OR_RETURN(const VerifiedDb built,
-                   BuildDb(files, clock, fetcher, plan.materials, path, {}));
+  ASSIGN_OR_RETURN(const VerifiedDb built, BuildDb(files, clock, fetcher, plan.materials, path, {},
+                                                   base::Durability::kScratch));
   if (!built.IsExact()) moment.impl_->caveat = built.ProofText();
   moment.impl_->revision = point.revision;
   ASSIGN_OR_RETURN(moment.impl_->db,
@@ -143,8 +143,9 @@ class HistoryGatherer {
                        files_.Open(file.path(), {.write = true, .create = true, .truncate = true}));
       return std::make_unique<repository::OwnFileSink>(std::move(out), nullptr);
     }));
+    // The signed digest, which the fetcher has checked, covers the snapshot's own.
     ASSIGN_OR_RETURN(const snapshot::OpenedDb db,
-                     snapshot::OpenChecked(files_, clock_, file.path(), {}));
+                     snapshot::OpenChecked(files_, clock_, file.path(), {.verify_trailer = false}));
     return snapshot::ForEachRecord(*db.tx, [&](const snapshot::KeyRecord& record) -> absl::Status {
       if (!Wanted(record.user_key) || record.value.empty()) return absl::OkStatus();
       const int64_t revision = record.revision.revision.main;

@@ -1,0 +1,86 @@
+"""A snapshot of several frames and ranges, and what a terminal shows meanwhile."""
+import base64
+import contextlib
+import hashlib
+import os
+import pty
+import select
+import signal
+import subprocess
+
+import pytest
+from engram_testing import BIN
+from rig import DAMAGED, KEEPER, compare, program, rng, spawn, tool
+
+ERASE = b"\r\033[K"
+
+
+@pytest.fixture
+def r(new_rig):
+    return new_rig("engram", segment=0)
+
+
+def fill(r):
+    draw = rng("values")
+    for i in range(10):
+        r.client.put(f"/large/{i}", base64.b64encode(draw.randbytes(600_000)).decode())
+    return r.client.state()[1]
+
+
+def test_several_frames_open_with_stock_tools_and_with_every_reader(r):
+    state = fill(r)
+    name = r.keeper.json("backup")["name"]
+    stored = r.keeper.objects(kind="fulls")[-1]
+    assert stored.stat().st_size > 4 << 20
+    packed = r.folder / "snapshot.zst"
+    subprocess.run([tool("age"), "-d", "-i", r.keeper.recovery, "-o", packed, stored], check=True)
+    plain = subprocess.check_output([tool("zstd"), "-dc", packed])
+    assert hashlib.sha256(plain).hexdigest() == r.keeper.json("describe", name)["plain_sha256"]
+    assert int(subprocess.check_output([tool("zstd"), "-l", packed], text=True).splitlines()[1].split()[0]) == len(plain) // 2**20 + 1
+    r.keeper.ok("verify", "--all", "--deep")
+
+    compare(state, r.on(r.keeper.restore("latest", "restored")[0]).client().state()[1], "restored")
+    r.keeper.ok("restore", "--snapshot-file", str(r.folder / "file.db"))
+    subprocess.run([program("etcd", "etcdutl"), "snapshot", "restore", r.folder / "file.db", "--data-dir", r.folder / "by-etcdutl"],
+                   check=True, capture_output=True)
+    compare(state, r.on(r.folder / "by-etcdutl").client().state()[1], "by etcdutl")
+    r.keeper.ok("import", str(packed))
+
+
+def test_damage_in_a_late_frame_leaves_nothing_behind(r):
+    r.keeper.configure(encryption=False)  # or age would notice it first
+    fill(r)
+    r.keeper.ok("backup")
+    stored = r.keeper.objects(kind="fulls")[-1]
+    damaged = bytearray(stored.read_bytes())
+    damaged[len(damaged) * 3 // 4] ^= 1
+    stored.chmod(0o600)
+    stored.write_bytes(damaged)
+    before = set(r.folder.iterdir())
+    r.keeper.fails(DAMAGED, "restore", "--data-dir", str(r.folder / "restored"))
+    r.keeper.fails(DAMAGED, "restore", "--snapshot-file", str(r.folder / "file.db"))
+    r.keeper.fails(DAMAGED, "get", "/large/0")
+    assert set(r.folder.iterdir()) == before
+    assert not [path for path in r.keeper.state_dir.rglob("*") if path.stat().st_size >= 1 << 20]
+
+
+@pytest.mark.parametrize("which", ["engramctl", "engram-keeper"])
+def test_a_terminal_shows_a_long_step_and_then_only_the_result(r, which):
+    r.client.put("/key", "value")
+    command, result = {"engramctl": ([f"{BIN}/engramctl", f"--endpoints={r.member.url}", "--command-timeout=5m", "get", "/key"], b"/key\r\nvalue"),
+                       "engram-keeper": ([KEEPER, "--config", r.keeper.config, "backup"], b"snapshot ")}[which]
+    terminal, inside = pty.openpty()
+    r.member.process.send_signal(signal.SIGSTOP)
+    process = spawn(command, stdout=inside, stderr=inside, env={**os.environ, "TERM": "xterm"})
+    os.close(inside)
+    try:
+        assert select.select([terminal], [], [], 60)[0]
+        shown = os.read(terminal, 4096)
+    finally:
+        r.member.process.send_signal(signal.SIGCONT)
+    assert shown.startswith(ERASE) and shown.endswith(b" s\r"), shown
+    with contextlib.suppress(OSError):  # the command has closed the terminal
+        while more := os.read(terminal, 4096):
+            shown += more
+    os.close(terminal)
+    assert process.wait(60) == 0 and ERASE + result in shown, shown
