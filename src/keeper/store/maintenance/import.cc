@@ -10,9 +10,12 @@
 #include <utility>
 #include <vector>
 
+#include "base/background_consumer.h"
+#include "base/bulk_writer.h"
 #include "base/bytes.h"
 #include "base/check.h"
 #include "base/cpus.h"
+#include "base/sha256.h"
 #include "base/status.h"
 #include "base/time_text.h"
 #include "capture/examine.h"
@@ -47,6 +50,28 @@ absl::Status UnpackEntry(archive* reader, vault::Sink& out) {
   }
   return absl::InvalidArgumentError("is larger than 128 GiB");
 }
+
+// Writes a snapshot to a scratch file. One pass beside that gives both of its digests.
+class ImportedCopy final : public vault::Sink {
+ public:
+  explicit ImportedCopy(base::File& file) : writer_(file, base::Durability::kScratch) {}
+  absl::Status Write(std::string_view data) override {
+    hasher_.Write(data);
+    return writer_.Write(data);
+  }
+  absl::Status Finish() override {
+    hasher_.Finish();
+    digests_ = stream_.Finish();
+    return writer_.Flush();
+  }
+  const base::TrailingDigest::Result& digests() const { return digests_; }
+
+ private:
+  base::BulkWriter writer_;
+  base::TrailingDigest stream_;
+  base::TrailingDigest::Result digests_;
+  base::BackgroundConsumer hasher_{[this](std::string_view bytes) { stream_.Update(bytes); }};
+};
 
 // Writes the one file that `path` is or holds.
 absl::Status UnpackSnapshot(const std::string& path, vault::Sink& out) {
@@ -150,18 +175,18 @@ absl::StatusOr<ImportResult> ImportSnapshot(repository::Environment env,
   ASSIGN_OR_RETURN(const auto scratch, ScratchFolder::Make(env, config.state_dir));
   const std::string plain_path = base::JoinPath(scratch->path(), "snapshot.db");
   ASSIGN_OR_RETURN(const auto plain, env.files.Open(plain_path, {.write = true, .create = true}));
-  vault::FileSink to_file(*plain);
-  vault::HashingSink hash(to_file);
-  RETURN_IF_ERROR(UnpackSnapshot(path, hash));
-  const auto examined = capture::Examine(env.files, env.clock, plain_path);
+  ImportedCopy copy(*plain);
+  RETURN_IF_ERROR(UnpackSnapshot(path, copy));
+  const auto examined = capture::Examine(env.files, env.clock, plain_path,
+                                         {.digest_was_checked = copy.digests().matches});
   RETURN_IF_ERROR(base::Annotate(examined.status(), "not a whole etcd snapshot"));
 
   // A writer of its own, whose log and spool end with this call: the file remains if it fails.
-  const ledger::Place place{.cluster = ImportedName(cluster.name),
-                            .timeline = {.cluster_id = base::LoadBe64(
-                                             reinterpret_cast<const char*>(hash.digest().data())),
-                                         .number = examined->bounds.revision},
-                            .writer = fmt::format("{:016x}", env.random.Next())};
+  const ledger::Place place{
+      .cluster = ImportedName(cluster.name),
+      .timeline = {.cluster_id = base::LoadBe64(base::DigestBytes(copy.digests().whole).data()),
+                   .number = examined->bounds.revision},
+      .writer = fmt::format("{:016x}", env.random.Next())};
   if (const catalog::Object* earlier = FindImported(known, place.timeline, cluster)) {
     return ImportResult{.object = *earlier, .is_new = false};
   }
