@@ -1,5 +1,6 @@
 #include "client/snapshot.h"
 
+#include <fcntl.h>
 #include <fmt/format.h>
 #include <sys/stat.h>
 #include <unistd.h>
@@ -14,6 +15,7 @@
 #include "base/status.h"
 #include "commands.h"
 #include "engramutl/snapshot_commands.h"
+#include "net/sockets.h"
 #include "print.h"
 #include "session.h"
 #include "text.h"
@@ -28,6 +30,28 @@ void Info(std::string_view message, std::string_view fields = {}) {
   LogLine("info", fmt::format("\"caller\":\"engramctl/snapshot.cc\",\"msg\":{}{}{}",
                               JsonString(message), fields.empty() ? "" : ",", fields));
 }
+
+// Drops what has reached the disk from the page cache. On a member's host, a snapshot would
+// otherwise push the db out of it. Only advice: where it fails, the pages stay.
+class CacheTrimmer {
+ public:
+  explicit CacheTrimmer(std::string path) : path_(std::move(path)) {}
+
+  void At(uint64_t written_bytes) {
+    if (written_bytes < dropped_bytes_ + 2 * kStepBytes) return;
+    if (file_.get() < 0) file_ = net::Fd(::open(path_.c_str(), O_RDONLY | O_CLOEXEC));
+    dropped_bytes_ += kStepBytes;
+    // From the start, since pages that were still being written have stayed.
+    ::posix_fadvise(file_.get(), 0, static_cast<off_t>(dropped_bytes_), POSIX_FADV_DONTNEED);
+  }
+
+ private:
+  static constexpr uint64_t kStepBytes = uint64_t{16} << 20;
+
+  const std::string path_;
+  net::Fd file_;
+  uint64_t dropped_bytes_ = 0;
+};
 
 bool IsStandardOutput(const std::string& path) {
   struct stat named {};
@@ -83,6 +107,8 @@ int RunSave(const Invocation& invocation) {
   client::SnapshotOptions options;
   if (session.command_timeout_given) options.timeout = session.command_timeout;
   options.stall_timeout = kStallTimeout;
+  CacheTrimmer trimmer(path + ".part");
+  options.on_written = [&trimmer](uint64_t bytes) { trimmer.At(bytes); };
   options.on_file_created = [&path] {
     Info("created temporary db file", fmt::format("\"path\":{}", JsonString(path + ".part")));
   };
