@@ -78,9 +78,8 @@ class ProgressLine {
   static std::string Bar(uint64_t done, uint64_t total) {
     if (total == 0) return "";
     const uint64_t percent = std::min(done, total) * 100 / total;
-    return fmt::format("  [{:.<{}}] {:3}% of {:.1f} MiB",
-                       std::string(percent * kBarCells / 100, '#'), kBarCells, percent,
-                       static_cast<double>(total) / (1 << 20));
+    return fmt::format("  [{:.<{}}] {:3}%", std::string(percent * kBarCells / 100, '#'), kBarCells,
+                       percent);
   }
 
   void Erase() {

@@ -5,12 +5,14 @@
 #include <cstdint>
 #include <functional>
 #include <nlohmann/json.hpp>
+#include <optional>
 #include <string>
 #include <string_view>
 #include <vector>
 
 #include "absl/status/status.h"
 #include "base/clock.h"
+#include "base/progress.h"
 #include "command.h"
 #include "config/config.h"
 #include "flags.h"
@@ -115,21 +117,18 @@ void Emit(std::string_view text);
 int Print(const Session& session, const nlohmann::json& json,
           const std::function<std::string()>& table);
 
-// A progress bar on a terminal, nothing elsewhere.
+// A step that `ops` reports through a callback.
 class Progress {
  public:
-  Progress(const Session& session, std::string label);
-  ~Progress();
-  void At(uint64_t done, uint64_t total);
-  // Calls At; must not outlive this object.
-  ops::OnProgress Callback();
-  // Erases the bar; call it before printing.
-  void Clear();
+  Progress(const Session& /*session*/, std::string_view label) : step_(std::in_place, label) {}
+  // Must not outlive this object, nor be called after Clear.
+  ops::OnProgress Callback() {
+    return [this](uint64_t done, uint64_t total) { step_->At(done, total); };
+  }
+  void Clear() { step_.reset(); }
 
  private:
-  const bool shown_;
-  const std::string label_;
-  int last_percent_ = -1;
+  std::optional<base::Progress> step_;
 };
 
 Command InitCommand();

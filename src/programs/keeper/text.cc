@@ -1,10 +1,7 @@
-// Everything that is printed goes through here: tables, JSON, YAML, messages and progress bars.
+// Everything that is printed goes through here: tables, JSON, YAML and messages.
 #include <fmt/format.h>
-#include <unistd.h>
 
-#include <algorithm>
 #include <cstdio>
-#include <utility>
 
 #include "base/progress.h"
 #include "base/status.h"
@@ -100,30 +97,6 @@ void Emit(std::string_view text) {
   const auto paused = base::PauseProgress();
   // main reports a failure to write.
   std::fwrite(text.data(), 1, text.size(), stdout);
-}
-
-Progress::Progress(const Session& session, std::string label)
-    : shown_(session.terminal && isatty(STDERR_FILENO) == 1), label_(std::move(label)) {}
-
-Progress::~Progress() { Clear(); }
-
-void Progress::Clear() {
-  if (last_percent_ >= 0) fmt::print(stderr, "\r\033[K");
-  last_percent_ = -1;
-}
-
-ops::OnProgress Progress::Callback() {
-  return [this](uint64_t done, uint64_t total) { At(done, total); };
-}
-
-void Progress::At(uint64_t done, uint64_t total) {
-  if (!shown_ || total == 0) return;
-  const int percent = static_cast<int>(std::min(done, total) * 100 / total);
-  if (percent == last_percent_) return;
-  last_percent_ = percent;
-  std::string bar;
-  for (int i = 0; i < 32; ++i) bar += i * 100 < percent * 32 ? "█" : "░";
-  fmt::print(stderr, "\r{:<10} {}  {} {:3}%", label_, SizeText(total), bar, percent);
 }
 
 }  // namespace keeper

@@ -56,10 +56,7 @@ absl::StatusOr<BackupResult> TakeAndStoreSnapshot(const Context& context,
     return result;
   }
   RETURN_IF_ERROR(own->Attach());
-  const auto progress = [&](uint64_t received, uint64_t remaining) {
-    if (request.on_progress) request.on_progress(received, received + remaining);
-  };
-  ASSIGN_OR_RETURN(result.taken, own->TakeSnapshot(progress));
+  ASSIGN_OR_RETURN(result.taken, own->TakeSnapshot());
   result.outcome = own->WaitStored(result.taken.object.name, request.timeout);
   return result;
 }

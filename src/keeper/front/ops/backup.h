@@ -15,7 +15,6 @@ namespace ops {
 
 struct BackupRequest {
   base::Duration timeout = std::chrono::minutes(10);  // for the daemon, and for the stores
-  OnProgress on_progress;
 };
 struct BackupResult {
   agent::BackupResult taken;
