@@ -162,17 +162,18 @@ absl::Status TryWrite(const Fleet& fleet, const Node& node) {
 
 absl::Status AwaitEqualData(const Fleet& fleet, Nodes nodes) {
   absl::Status verdict;
-  RETURN_IF_ERROR(fleet.Await([&] {
+  const auto is_compared = [&] {
     verdict = CompareOnce(fleet, nodes);
     const bool is_final = absl::IsDataLoss(verdict) || absl::IsPermissionDenied(verdict);
     return is_final ? absl::OkStatus() : verdict;
-  }));
+  };
+  RETURN_IF_ERROR(fleet.Await(is_compared));
   return verdict;
 }
 
 absl::StatusOr<bool> HandOver(const Fleet& fleet, const Node& node, const Node& heir) {
   bool has_led = false;
-  RETURN_IF_ERROR(fleet.Await([&]() -> absl::Status {
+  const auto hands_over = [&]() -> absl::Status {
     ASSIGN_OR_RETURN(const MemberClient member, ClientOf(fleet, node));
     ASSIGN_OR_RETURN(const engine::Response response, ServingThrough(member));
     if (response.leader != response.member_id) return absl::OkStatus();
@@ -181,18 +182,20 @@ absl::StatusOr<bool> HandOver(const Fleet& fleet, const Node& node, const Node& 
     request.set_targetid(heir.member.id);
     return base::Annotate(member.client().Call(client::kMoveLeader, request, kSwitchCall).status(),
                           "it does not hand the leadership to " + heir.name);
-  }));
+  };
+  RETURN_IF_ERROR(fleet.Await(hands_over));
   return has_led;
 }
 
 absl::Status Downgrade(const Fleet& fleet, Nodes nodes, Version series) {
   // It is refused for some seconds after the last member was upgraded.
-  RETURN_IF_ERROR(fleet.Await([&]() -> absl::Status {
+  const auto enables = [&]() -> absl::Status {
     ASSIGN_OR_RETURN(const bool enabled, IsDowngrading(fleet, nodes.front()));
     if (enabled) return absl::OkStatus();
     return AskForDowngrade(fleet, nodes.front(), etcdserverpb::DowngradeRequest::ENABLE,
                            series.SeriesText());
-  }));
+  };
+  RETURN_IF_ERROR(fleet.Await(enables));
   for (const Node& node : nodes) {
     const absl::Status lowered = fleet.Await([&]() -> absl::Status {
       ASSIGN_OR_RETURN(const engine::Response response, Serving(fleet, node));

@@ -130,13 +130,14 @@ absl::Status ClearTheWay(const Doing& doing, const Mover& mover, Version series,
   RETURN_IF_ERROR(CheckOpens(fleet, mover.nodes, series));
   // Nothing more can be lost by a change of a member that an earlier run has left down.
   if (MovingFrom(*mover.node) && !Serving(fleet, *mover.node).ok()) return absl::OkStatus();
-  RETURN_IF_ERROR(fleet.Await([&] {
+  const auto all_serve = [&] {
     for (const Node& node : mover.nodes) {
       RETURN_IF_ERROR(base::Annotate(Serving(fleet, node).status(),
                                      "it is left alone because of " + node.name));
     }
     return absl::OkStatus();
-  }));
+  };
+  RETURN_IF_ERROR(fleet.Await(all_serve));
   if (heir == nullptr) return absl::OkStatus();
   ASSIGN_OR_RETURN(const bool has_led, HandOver(fleet, *mover.node, *heir));
   if (has_led) doing.say("handed the leadership to " + heir->name);
@@ -191,7 +192,7 @@ absl::Status AwaitNewServer(const Doing& doing, const Mover& mover,
   Starting starting;
   absl::Status state;
   bool has_told = mover.IsUnit();
-  RETURN_IF_ERROR(fleet.Await([&]() -> absl::Status {
+  const auto has_settled = [&]() -> absl::Status {
     ASSIGN_OR_RETURN(const std::string probe,
                      fleet.remote(mover.node->destination).Run(mover.head + kProbeMove));
     starting.Take(probe);
@@ -201,7 +202,8 @@ absl::Status AwaitNewServer(const Doing& doing, const Mover& mover,
     if (state.ok() || starting.starts.size() >= kStartsMax) return absl::OkStatus();
     if (starting.said.empty()) return state;
     return absl::UnavailableError(fmt::format("{} ({})", base::Message(state), starting.said));
-  }));
+  };
+  RETURN_IF_ERROR(fleet.Await(has_settled));
   if (state.ok()) return state;
   return absl::UnavailableError(fmt::format(
       "its server does not start{}", starting.said.empty() ? "" : " (" + starting.said + ")"));
