@@ -2,6 +2,7 @@
 # ruff: noqa: F811
 import itertools
 import json
+import os
 import shutil
 import signal
 import subprocess
@@ -149,6 +150,22 @@ def test_an_earlier_kit_follows_a_move_or_fails(site):
     assert "have moved" in site.run("get", "/a", "--kit", site.kit, code=UNREACHABLE).err
 
 
+def test_backups_move_between_buckets_and_survive_a_theft_there(site, s3):
+    site.env.update(AWS_ENDPOINT_URL=s3.url, AWS_ACCESS_KEY_ID="tester", AWS_SECRET_ACCESS_KEY="not-a-secret")
+    site.add_cluster("trade", store="s3://backups/old").members["trade"].client().put("/noise", os.urandom(1 << 20))
+    for name in "bc":  # a snapshot that is too large to be copied in memory
+        site.members["trade"].client().put(f"/noise/{name}", os.urandom(1 << 20))
+    early, _ = site.back_up("trade", "early")
+    site.run("store", "move", "s3://backups/new", "--kit", site.kit, *site.keeper_flags(), "--yes")
+    site.back_up("trade", "moved")
+    assert site.value("trade", "--kit", site.kit) == "moved"
+    kit = site.rotate("--stolen")
+    site.back_up("trade", "rotated")
+    assert "s3://backups/old" not in kit.read_text()
+    site.run("verify", "--all", "--deep", "--kit", kit)
+    assert [site.value("trade", "--at", point, "--kit", kit) for point in (early, "latest")] == ["early", "rotated"]
+
+
 def test_a_kit_follows_stores_that_were_swapped_all_at_once(site):
     site.add_cluster("trade").back_up("trade", "stale")
     config = site.keepers["trade"][0]
@@ -271,8 +288,8 @@ def test_a_kit_and_a_store_of_release_0_4_open(site):
     assert "drill run" in site.run("audit", "trade", *source).out
 
 
-@pytest.mark.parametrize("job, step", [(["keys", "rotate", "--stolen"], 5), *(pytest.param(job, 1, marks=pytest.mark.slow) for job in (
-    ["keys", "rotate", "--stolen"], ["keys", "rotate"], ["store", "move", "new"]))])
+@pytest.mark.parametrize("job, step", [(["keys", "rotate", "--stolen"], 5), (["store", "move", "new"], 7), *(
+    pytest.param(job, 1, marks=pytest.mark.slow) for job in (["keys", "rotate", "--stolen"], ["keys", "rotate"], ["store", "move", "new"]))])
 def test_a_job_that_is_killed_is_finished_by_running_it_again(site, job, step):
     """It is killed as each file in turn gets its name: in the safe, in a store, or at a keeper."""
     early, _ = site.add_cluster("trade", keepers=2).back_up("trade", "early")
