@@ -12,6 +12,8 @@ from test_recover import move
 
 # ruff: noqa: F811
 
+ON_HOST = "/usr/local/bin/engram-keeper"
+
 
 def job(operator, plane, *words, kit=None):
     return [*words, f"--kit={kit or operator.kit}", plane.ssh_flag(), "--timeout=2m"]
@@ -22,7 +24,7 @@ def move_words(operator, prefix="new"):
 
 
 def keys_of(plane):
-    return [host.path(f"{KEEPER}/{name}").read_text() for host in plane.members for name in ("identity", "signing-key")]
+    return [host.path(f"{KEEPER}/{name}").read_text() for host in plane.members for name in ("identity", "signing.key")]
 
 
 def backups_in(operator, prefix):
@@ -64,7 +66,7 @@ def test_new_keys_and_a_new_store_leave_the_first_kit_valid(new_plane, operator)
     left = backups_in(operator, "fleet/")
     operator.check_backed_up(plane)
     assert operator.kit.read_text() == kit and backups_in(operator, "fleet/") == left
-    assert second.sh(f"engram-keeper get /first-day --at {first_day}") == "x\n"
+    assert second.sh(f"{ON_HOST} get /first-day --at {first_day}") == "x\n"
     running = daemons(plane)
     assert json.loads(operator.ok(*job(operator, plane, *move_words(operator), "-o", "json")))["result"] == "nothing to do"
     assert daemons(plane) == running
@@ -192,8 +194,9 @@ def test_a_fleet_goes_through_a_rotation_a_move_a_theft_and_a_total_loss(new_pla
     wait_for("its keeper to stop", lambda: not stolen.run("grep -lx engram-keeper /proc/[0-9]*/comm").stdout)
     prod.members[0].ctl("member", "remove", f"{stolen.ctl('endpoint', 'status')[0]['Status']['header']['member_id']:x}", parse=str)
     secret = prod.put("/after-the-theft")
-    prod.back_up()
-    assert stolen.run(f"engram-keeper get /after-the-theft --at {secret} --trust-any-signer").stdout == ""
+    prod.members[0].sh(f"{ON_HOST} backup")
+    assert stolen.sh(f"{ON_HOST} get /first-day --at {first_day} --trust-any-signer") == "x\n"
+    assert stolen.run(f"{ON_HOST} get /after-the-theft --at {secret} --trust-any-signer").stdout == ""
     assert value(operator, "prod", "/after-the-theft", secret, f"--kit={operator.kit}", "--trust-any-signer") == ""
     assert value(operator, "prod", "/after-the-theft", secret, f"--kit={kit}") == "x"
 
