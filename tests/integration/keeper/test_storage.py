@@ -18,9 +18,9 @@ from versitygw import Versitygw
 class Proxy:
     """TCP that can be slowed down or stopped. `limit`: bytes a connection may still bring from the server; None: all."""
 
-    def __init__(self, port, limit=None, rate=None):
-        self.target, self.limit, self.rate = port, limit, rate
-        self.listener = socket.create_server(("127.0.0.1", 0))
+    def __init__(self, port, limit=None, rate=None, host="127.0.0.1"):
+        self.target, self.limit, self.rate, self.host = port, limit, rate, host
+        self.listener = socket.create_server((host, 0))
         self.port = self.listener.getsockname()[1]
         self.stalled = threading.Event()
         self.over = threading.Event()
@@ -30,7 +30,7 @@ class Proxy:
         while True:
             try:
                 near, _ = self.listener.accept()
-                far = socket.create_connection(("127.0.0.1", self.target))
+                far = socket.create_connection((self.host, self.target))
             except OSError:
                 return
             threading.Thread(target=self.pump, args=(near, far, None), daemon=True).start()
