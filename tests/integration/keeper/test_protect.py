@@ -307,7 +307,7 @@ def test_a_folder_that_only_the_nodes_reach_covers_a_new_node_a_reset_one_and_a_
 def test_a_set_up_of_the_last_release_is_adopted(new_plane, operator):
     earlier = Path(release_program("7bbe8a13", "engram-keeper")).resolve()
     plane = new_plane(("m1", "m2"))
-    credentials = f"AWS_ACCESS_KEY_ID=earlier AWS_SECRET_ACCESS_KEY={fake_s3.SECRET_KEY}"
+    shell = f"export PATH=/usr/local/bin:$PATH AWS_ACCESS_KEY_ID=earlier AWS_SECRET_ACCESS_KEY={fake_s3.SECRET_KEY}"
     command = f"engram-keeper init {' '.join(operator.stores)} --name prod --policy critical --static-pod"
     for host in plane.members:
         shutil.copy(earlier, host.path("/local/bin"))
@@ -315,11 +315,11 @@ def test_a_set_up_of_the_last_release_is_adopted(new_plane, operator):
         host.sh("ctr -n k8s.io images import image.tar")
         if host is not plane.members[0]:
             shutil.copytree(plane.members[0].path(KEEPER), host.path(KEEPER), ignore=shutil.ignore_patterns("[!j]*"))
-        command = json.loads(host.sh(f"{credentials} {command} --listen {host.address}:{plane.keeper_port} -o json"))["join_command"]
-        wait_for("the earlier keeper", lambda host=host: host.run("engram-keeper status --check").returncode == 0, seconds=120)
+        command = json.loads(host.sh(f"{shell}; {command} --listen {host.address}:{plane.keeper_port} -o json"))["join_command"]
+        wait_for("the earlier keeper", lambda host=host: host.run(f"{shell}; engram-keeper status --check").returncode == 0, seconds=120)
     shutil.move(plane.members[0].path(f"{KEEPER}/recovery-kit"), operator.kit)
     first_day = plane.put("/first-day")
-    plane.back_up()
+    plane.members[0].sh(f"{shell}; engram-keeper backup")
     assert "/engram-host" not in plane.members[0].path(POD).read_text()
 
     words, killed = operator.words(plane, "--yes"), []
