@@ -426,7 +426,9 @@ void RunRemedy(Scene& s, Machine& keeper, catalog::Remedy remedy) {
       s.world.Tick(keeper.config.clusters.front().drill.every);
       break;
     case kCheck:    // changes nothing
+    case kStatus:   // changes nothing
     case kRecover:  // the members are running
+    case kRetire:   // no key is stolen here
       break;
   }
 }
