@@ -19,6 +19,7 @@
 #include "ops/point.h"
 #include "ops/prune.h"
 #include "ops/repair.h"
+#include "ops/retire.h"
 #include "ops/status.h"
 #include "ops/verify.h"
 
@@ -425,10 +426,12 @@ void RunRemedy(Scene& s, Machine& keeper, catalog::Remedy remedy) {
       keeper.Recover();
       s.world.Tick(keeper.config.clusters.front().drill.every);
       break;
+    case kRetire:
+      OnKeeper(keeper, [](const auto& context) { return ops::Retire(context, ""); });
+      break;
     case kCheck:    // changes nothing
     case kStatus:   // changes nothing
     case kRecover:  // the members are running
-    case kRetire:   // no key is stolen here
       break;
   }
 }
