@@ -1,14 +1,16 @@
 """`keys rotate` and `store move` on hosts with real members and keepers."""
 import itertools
 import json
+import shlex
 import shutil
 import signal
+import subprocess
 
 import pytest
 from engram_testing import wait_for
 from harness.ssh_hosts import KEEPER
 from test_protect import CHANGES, POD, UNREACHABLE, UNSAFE, USAGE, daemons, new_plane, operator, set_up_of  # noqa: F401
-from test_recover import move
+from test_recover import check_whole, move
 
 # ruff: noqa: F811
 
@@ -163,7 +165,7 @@ def joint_ssh(*planes):
 
 
 @pytest.mark.slow
-def test_a_fleet_goes_through_a_rotation_a_move_a_theft_and_a_total_loss(new_plane, operator):
+def test_a_fleet_goes_through_a_rotation_a_move_and_a_theft(new_plane, operator):
     prod, other = new_plane(("m1", "m2", "m3")), new_plane((), units=True)
     for _ in range(6):
         other.new_host().stop()
@@ -200,7 +202,28 @@ def test_a_fleet_goes_through_a_rotation_a_move_a_theft_and_a_total_loss(new_pla
     assert value(operator, "prod", "/after-the-theft", secret, f"--kit={operator.kit}", "--trust-any-signer") == ""
     assert value(operator, "prod", "/after-the-theft", secret, f"--kit={kit}") == "x"
 
-    for host in prod.hosts:
-        host.stop()
-    flags = [move(prod, host) for host in list(prod.members)]
-    assert json.loads(operator.ok(*job(operator, prod, "recover", "prod", *flags, "--yes", "-o", "json", kit=kit)))["passed"]
+
+@pytest.mark.slow
+def test_the_first_kit_recovers_a_cluster_after_a_rotation_and_a_move(new_plane, operator):
+    plane = new_plane(("m1",))
+    (old,) = plane.members
+    first_day = plane.put("/first-day")
+    operator.protect(plane)
+    operator.ok(*job(operator, plane, "keys", "rotate", "--yes"))
+    operator.ok(*job(operator, plane, *move_words(operator), "--yes"))
+    (operator.folder / "recovery-kit-2").unlink()
+    old.ctl("del", "/first-day")
+    plane.put("/last-day")
+    old.sh(f"{ON_HOST} backup")
+    old.stop()
+
+    flag = move(plane, old)
+    (new,) = plane.members
+    # `recover` brings a host neither the programs nor the image.
+    subprocess.run("cp -a --parents local opt/engram* var/lib/containerd " + shlex.quote(str(new.disk)), shell=True, cwd=old.disk, check=True)
+    assert json.loads(operator.ok(*job(operator, plane, "recover", flag, "--yes", "-o", "json")))["passed"]
+    check_whole(plane.members, ["/last-day"])
+    assert sorted(operator.folder.glob("recovery-kit*")) == [operator.kit]
+    timeline = json.loads(operator.ok("list", f"--kit={operator.kit}", "-o", "json"))[0]["timeline"]
+    assert value(operator, "prod", "/first-day", first_day, f"--kit={operator.kit}", f"--timeline={timeline}") == "x"
+    assert new.sh(f"{ON_HOST} get /first-day --at {first_day} --timeline {timeline}") == "x\n"

@@ -42,7 +42,7 @@ void WarnOfStoreProblems(const Context& context, const Backups& backups) {
   if (!findings.empty() && backups.catalog().untrusted_signer && !context.kit.empty()) {
     messages.Warn(
         fmt::format("backups of a signer that {} lacks are left out, and may be the newest: use "
-                    "the newest kit, or add --trusted-signer",
+                    "the newest kit, or add --trusted-signer unless that key was stolen",
                     context.kit));
   } else if (!findings.empty() && backups.catalog().untrusted_signer) {
     messages.Note(

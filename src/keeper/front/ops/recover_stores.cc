@@ -280,7 +280,7 @@ absl::Status RecoveryPoint::Choose(PointRequest request, recover::Plan* plan) {
   if (journal.to.empty() && backups_.catalog().untrusted_signer) {
     return Failure(kKey,
                    "the stores have logs of a signer that is not trusted, which may be newer: add "
-                   "its --trusted-signer, or --to latest to do without them");
+                   "its --trusted-signer unless it was stolen, or --to latest to do without them");
   }
   if (!journal.point.empty()) {
     request.at = journal.point;
