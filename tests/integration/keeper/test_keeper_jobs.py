@@ -8,7 +8,7 @@ import subprocess
 
 import pytest
 from engram_testing import wait_for
-from harness.ssh_hosts import KEEPER
+from harness.ssh_hosts import KEEPER, PKI
 from test_protect import CHANGES, POD, UNREACHABLE, UNSAFE, USAGE, daemons, new_plane, operator, set_up_of  # noqa: F401
 from test_recover import check_whole, move
 
@@ -205,7 +205,7 @@ def test_a_fleet_goes_through_a_rotation_a_move_and_a_theft(new_plane, operator)
 
 @pytest.mark.slow
 def test_the_first_kit_recovers_a_cluster_after_a_rotation_and_a_move(new_plane, operator):
-    plane = new_plane(("m1",))
+    plane = new_plane(("m1",), units=True)
     (old,) = plane.members
     first_day = plane.put("/first-day")
     operator.protect(plane)
@@ -219,8 +219,10 @@ def test_the_first_kit_recovers_a_cluster_after_a_rotation_and_a_move(new_plane,
 
     flag = move(plane, old)
     (new,) = plane.members
-    # `recover` brings a host neither the programs nor the image.
-    subprocess.run("cp -a --parents local opt/engram* var/lib/containerd " + shlex.quote(str(new.disk)), shell=True, cwd=old.disk, check=True)
+    plane.issue(new.path(PKI), new.address)  # the bundle of a unit has no key of a CA
+    new.sh(f"chown -R engram {PKI}")
+    # `recover` brings a host no programs.
+    subprocess.run("cp -a --parents local opt/engram* etc/systemd/system/engram-keeper.service " + shlex.quote(str(new.disk)), shell=True, cwd=old.disk, check=True)
     assert json.loads(operator.ok(*job(operator, plane, "recover", flag, "--yes", "-o", "json")))["passed"]
     check_whole(plane.members, ["/last-day"])
     assert sorted(operator.folder.glob("recovery-kit*")) == [operator.kit]
