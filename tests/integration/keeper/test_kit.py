@@ -128,7 +128,8 @@ def test_a_kit_that_signs_stays_valid_through_a_total_loss(new_plane):
     (old,) = plane.members
     old.write("/root/recovery-kit", kit.read_text())
     old.sh("chmod 600 /root/recovery-kit; systemctl stop engram-keeper")
-    old.sh(f"engram-keeper keys upgrade --kit /root/recovery-kit --keeper {CONFIG_DIR}/keeper.yaml --yes")
+    (store,) = json.loads(old.path(f"{CONFIG_DIR}/keeper.yaml").read_text())["stores"]
+    old.sh(f"engram-keeper keys upgrade --kit /root/recovery-kit --store {store['path']} --keeper {CONFIG_DIR}/keeper.yaml --yes")
     kit.write_text(old.path("/root/recovery-kit-2").read_text())
     lost = shutil.copy(old.path(f"{CONFIG_DIR}/identity"), plane.folder / "lost")
 
