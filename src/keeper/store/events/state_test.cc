@@ -16,8 +16,8 @@ TEST(LiveRows, DependOnTheRowsAndTheRevisionAlone) {
   replayed.Put("gone", "three");
   replayed.Put("b", "two");
   EXPECT_NE(replayed.DigestAt(7), direct.DigestAt(7));
-  replayed.Delete("gone");
-  replayed.Delete("never there");
+  replayed.Erase("gone");
+  replayed.Erase("never there");
   replayed.Put("a", "one");
   EXPECT_EQ(replayed.DigestAt(7), direct.DigestAt(7));
   EXPECT_EQ(replayed.size(), 2u);
