@@ -140,6 +140,7 @@ part_simulation() {
   simulate keeper-simulation-wide 5000 keeper_sim --wide
   simulate keeper-simulation 5000 keeper_sim
   simulate keeper-simulation-offsite 1000 keeper_sim --offsite
+  simulate keeper-simulation-reverts 10000 keeper_sim --reverts
   simulate simulation 20000 engram_sim
   simulate simulation-autopilot 20000 engram_sim --autopilot
 }

@@ -16,7 +16,7 @@ def rig_of(new_rig, server, **options):
         return new_rig(server, **options)
     r = new_rig("etcd", **options)
     r.member.wipe()
-    r.member.program = (program("etcd-last-release", "etcd") if server == "etcd-3.6"
+    r.member.program = (program("etcd-kubeadm", "etcd") if server == "etcd-3.6"
                         else str(debian_packages("etcd-server", "etcd-client") / "usr/bin/etcd"))
     r.client = r.member.start().client()
     return r
