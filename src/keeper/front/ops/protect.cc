@@ -104,7 +104,7 @@ FoundKeeper KeeperOfProtectedNode(const engine::Node& node) {
 class Protection {
  public:
   Protection(repository::Environment env, const ProtectRequest& given, protect::Request request,
-             std::string scratch, Messages& messages)
+             const std::string& scratch, Messages& messages)
       : env_(env),
         request_(std::move(request)),
         stores_(StoresAsReachedHere(env.files, given.stores)),
