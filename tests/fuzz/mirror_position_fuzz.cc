@@ -5,8 +5,8 @@
 #include <string>
 #include <string_view>
 
+#include "../../src/programs/engramctl/mirror_position.h"
 #include "base/check.h"
-#include "mirror_position.h"
 
 extern "C" int LLVMFuzzerTestOneInput(const uint8_t* data, size_t size) {
   engramctl::MirrorPosition position;

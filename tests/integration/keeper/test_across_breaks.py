@@ -1,7 +1,7 @@
 """Reading commands reach across restores without --timeline, and mark each break."""
 import re
 import shlex
-from datetime import datetime, timezone
+from datetime import UTC, datetime
 
 import yaml
 from generated_history import Workload, deployment, kube_object, secret
@@ -30,7 +30,7 @@ def test_history_and_changes_go_on_before_a_restore(new_rig):
     write([secret("shop", "lost", "hunter2"), secret("shop", "gone", "hunter2")])
     r.client.put("/plain", "old")
     keeper.archived(last := write([(secret("shop", "gone", "")[0], None)]))
-    before = datetime.now(timezone.utc).isoformat()
+    before = datetime.now(UTC).isoformat()
     r.replace(keeper.restore(good, "restored")[0])
     follow_into_timeline(r, 2)
     assert "image web:1.2 -> web:1.1" in keeper.ok("undelete", *WEB, "--revert", "--change", str(good)).out
