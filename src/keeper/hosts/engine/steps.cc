@@ -71,7 +71,8 @@ absl::Status CheckRoomOfHost(const Remote& remote, const std::map<std::string, u
     uint64_t free = 0;
     if (!(lines >> disk >> free))
       return absl::DataLossError("its response is cut short or garbled");
-    if ((taken[disk] += bytes) <= free) continue;
+    taken[disk] += bytes;
+    if (taken[disk] <= free) continue;
     return base::MakeStatus(absl::StatusCode::kResourceExhausted,
                             "the disk of {} has {} free, and needs {}: make room", path,
                             text::SizeText(free), text::SizeText(taken[disk]));
