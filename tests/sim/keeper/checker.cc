@@ -9,6 +9,7 @@
 #include "base/log.h"
 #include "base/status.h"
 #include "catalog/breaks.h"
+#include "catalog/coverage.h"
 #include "catalog/windows.h"
 #include "keys_in.h"
 #include "ledger/names.h"
@@ -234,6 +235,18 @@ bool Checker::BaseBecameSuspect(const Point& point) const {
   return base.ok() && (*base)->Available() && !(*base)->suspect.empty();
 }
 
+bool Checker::HasOnlyWrongBases(const catalog::Timeline& timeline, const Point& point) const {
+  const catalog::Parts parts = catalog::PartsOf(backups_->inventory(), timeline);
+  const std::vector<catalog::Range> archived = catalog::Archived(parts.segments);
+  return std::ranges::all_of(parts.fulls, [&](const catalog::Object* snapshot) {
+    const ServedSnapshot* served = world_.site.cluster.Served(snapshot->plain_sha256);
+    const bool is_wrong = served != nullptr && served->wrong_revision != 0 &&
+                          served->wrong_revision <= point.revision;
+    return is_wrong ||
+           !catalog::Contains(catalog::Restorable({&snapshot, 1}, archived), point.revision);
+  });
+}
+
 // Only `verify` reads the data, so a flipped bit may make a restore fail, though never lie.
 void Checker::ExpectRestores(const Point& point) {
   const auto timeline = points_.find(point);
@@ -244,6 +257,8 @@ void Checker::ExpectRestores(const Point& point) {
     restored_.insert(point);
   } else if (restored_.contains(point) && PolicyKeeps(point) && !BaseBecameSuspect(point)) {
     Fail(4, fmt::format("{} no longer restores: {}", Text(point), base::Message(status)));
+  } else if (restore::kUnproven.IsOn(status) && HasOnlyWrongBases(timeline->second, point)) {
+    ++probes_["wrong values that a digest refuses"];
   } else if (!AnyFlipped()) {
     Fail(3, fmt::format("{} is called restorable, but: {}", Text(point), base::Message(status)));
   }

@@ -124,6 +124,8 @@ class Checker {
   bool PolicyKeeps(const Point& point) const;
   // Such a snapshot is still stored, but a restore does not fall back on it.
   bool BaseBecameSuspect(const Point& point) const;
+  // Each snapshot that leads to the point has a member's wrong value, so its digest must refuse it.
+  bool HasOnlyWrongBases(const catalog::Timeline& timeline, const Point& point) const;
   bool AnyFlipped() const;
   bool AnyDamage() const;
   bool LooksLikeOurRestore(size_t era) const;
