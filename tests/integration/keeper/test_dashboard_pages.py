@@ -81,7 +81,7 @@ def walk(page, fleet, look, clusters):
 
 
 def look_into_changes(page, look):
-    assert [text.split(",")[0] for text in page.get_by_label("Timeline").locator("option").all_inner_texts()] == ["The newest", "Current"]
+    assert [text.split(",")[0] for text in page.get_by_label("Timeline").locator("option").all_inner_texts()] == ["All", "Current"]
     page.get_by_text("Undelete plan").first.click()
     page.locator("details").get_by_text("6 Secrets").wait_for()
     settled(page, f"{look}-undelete")
