@@ -143,6 +143,24 @@ def test_a_job_that_is_killed_anywhere_is_finished_by_running_it_again(new_plane
 
 
 @pytest.mark.slow
+def test_stolen_keys_are_replaced_while_the_old_ones_still_write(new_plane, operator):
+    plane = new_plane(("m1", "m2"))
+    operator.protect(plane)
+    written = {}
+    with operator.start(*job(operator, plane, "keys", "rotate", "--stolen", "--yes", "-o", "json")) as process:
+        while process.poll() is None:
+            key = f"/during/{len(written)}"
+            written[key] = plane.put(key)
+        out, err = process.communicate()
+    assert process.returncode == 0, err
+    kit = f"--kit={json.loads(out)['recovery_kit']}"
+    operator.check_backed_up(plane, "prod", kit)
+    operator.ok("verify", "--all", "--deep", kit)
+    for key, revision in list(written.items())[::max(1, len(written) // 10)]:
+        assert value(operator, "prod", key, revision, kit) == "x"
+
+
+@pytest.mark.slow
 def test_a_second_operator_is_refused_whatever_the_job(new_plane, operator):
     plane = new_plane(("m1",))
     operator.protect(plane)

@@ -268,7 +268,7 @@ FoundKeeper FoundKeeperOf(const engine::Node& node) {
 
 absl::Status ChangeKeeper(const engine::Doing& doing, const engine::Node& node,
                           const std::string& cluster, const KeeperChange& change,
-                          std::vector<engine::Put> more) {
+                          std::vector<engine::Put> more, bool await_backups) {
   const engine::FileSet& files = node.host.files;
   const engine::File& settings = files.at(node.setup.keeper_config);
   for (const KeeperChange::File& file : change.write)
@@ -288,6 +288,7 @@ absl::Status ChangeKeeper(const engine::Doing& doing, const engine::Node& node,
 
   std::vector<engine::Task> tasks =
       provision::RestartKeeper(node, cluster, std::move(more), /*keep_old=*/false).tasks;
+  if (!await_backups) tasks.pop_back();
   // First, since only a keeper that is not changed yet says what is to be removed.
   std::string removal;
   for (const std::string& path : change.remove) removal += "rm -f " + engine::Quote(path) + "\n";

@@ -49,7 +49,7 @@ FoundKeeper FoundKeeperOf(const engine::Node& node);
 // copy of a replaced file stays.
 absl::Status ChangeKeeper(const engine::Doing& doing, const engine::Node& node,
                           const std::string& cluster, const KeeperChange& change,
-                          std::vector<engine::Put> more = {});
+                          std::vector<engine::Put> more = {}, bool await_backups = true);
 
 // Tells the operator at once of a kit that must be saved: a later step may fail.
 void TellOfKit(const engine::Doing& doing, const OpenedKit& kit);

@@ -59,6 +59,11 @@ class RotationPlanner {
                       ? "Sign the list of what the old keys have written, for the last time"
                       : "Record in the stores that every keeper is changed",
          .tasks = {{.action = engine::Call{finish, "# The first command has done this."}}}});
+    for (const engine::Node& node : keepers) {
+      if (why_ != Renewal::kStolen || node.setup.keeper == engine::Service::kUnknown) continue;
+      plan->steps.push_back(provision::RestartKeeper(node, cluster, {}));
+      plan->steps.back().title += ", so that it reads that list";
+    }
     if (!keepers.empty())
       plan->steps.push_back(provision::AwaitProtected(keepers, cluster, provision::Drill::kFresh));
     return absl::OkStatus();
@@ -133,7 +138,10 @@ class RotationPlanner {
       ASSIGN_OR_RETURN(const KeeperChange change,
                        RenewKeeper(WithNewKit(context), FoundKeeperOf(node)));
       if (change.empty() && !provision::RestartIsDue(node)) return absl::OkStatus();
-      return ChangeKeeper(doing, node, context.cluster.name, change);
+      // Until the last list, what the old keys still write counts as tampering, so no keeper can
+      // say that all is well.
+      return ChangeKeeper(doing, node, context.cluster.name, change, {},
+                          /*await_backups=*/why_ != Renewal::kStolen);
     };
     const std::string by_hand = fmt::format(
         "# Put back {} and its key files if they were changed elsewhere, and restart the keeper.",
