@@ -69,18 +69,11 @@ def known_flags():
     return set(re.findall(r"--([a-z][a-z0-9-]+)", out))
 
 
-KEEPER_COMMANDS = [[], ["protect"], ["init"], ["run"], ["backup"], ["list"], ["describe"], ["windows"], ["status"], ["verify"], ["check"], ["restore"], ["plan"], ["apply"],
-                   ["recover"], ["drill", "run"], ["drill", "history"], ["bundle", "take"], ["bundle", "check"], ["bundle", "extract"], ["history"], ["get"], ["diff"],
-                   ["export"], ["changes"], ["ui"], ["sandbox"], ["keep"], ["annotate"], ["prune"], ["copy"], ["keys", "generate"], ["keys", "list"],
-                   ["switch"], ["undelete"], ["repair"], ["audit"], ["options"]]
-
-
-def keeper_flags():
-    out = ""
-    for command in KEEPER_COMMANDS:
-        out += subprocess.run([f"{BIN}/engram-keeper", *command, *([] if command == ["options"] else ["--help"])], capture_output=True, text=True,
-                              timeout=30).stdout
-    return set(re.findall(r"--([a-z][a-z0-9-]+)", out))
+def keeper_flags(*command):
+    """Of this command and of all below it."""
+    text = subprocess.run([f"{BIN}/engram-keeper", *command, *([] if command == ("options",) else ["--help"])], capture_output=True, text=True,
+                          timeout=30).stdout
+    return set(re.findall(r"--([a-z][a-z0-9-]+)", text)).union(*(keeper_flags(*command, below) for below in commands_in_help(text) if below != "help"))
 
 
 def test_the_keepers_pages_name_what_exists():
