@@ -12,6 +12,7 @@
 #include <set>
 #include <utility>
 
+#include "agent/evidence.h"
 #include "base/status.h"
 #include "base/time_text.h"
 #include "changes/describe.h"
@@ -59,6 +60,7 @@ constexpr size_t kVersionsMax = 800;
 struct Call {
   const ops::Context& context;
   const ops::Backups& backups;
+  const agent::StoreSummary& summary;
   const std::map<std::string, std::string>& parameters;
   base::Duration catalog_age{0};
   bool configured = true;  // as in Source
@@ -91,6 +93,7 @@ struct Call {
     ASSIGN_OR_RETURN(const size_t number, Number(name, 0));
     return static_cast<int64_t>(std::min<size_t>(number, std::numeric_limits<int64_t>::max()));
   }
+  ops::StatusResult Status() const { return ops::Status(context, backups, summary, catalog_age); }
   changes::CommandTarget Target() const { return ops::TargetOf(context); }
   // For what reads a range of changes. A restore point chooses its history itself.
   ops::Backups OneHistory() const {
@@ -107,13 +110,11 @@ struct Call {
   }
 };
 
-absl::StatusOr<Json> GetStatus(const Call& call) {
-  return ToJson(ops::Status(call.context, call.backups, call.catalog_age));
-}
+absl::StatusOr<Json> GetStatus(const Call& call) { return ToJson(call.Status()); }
 
 absl::StatusOr<Json> GetOverview(const Call& call) {
-  return OverviewJson(call.context.cluster, call.backups.inventory(),
-                      ops::Status(call.context, call.backups, call.catalog_age), call.configured);
+  return OverviewJson(call.context.cluster, call.backups.inventory(), call.Status(),
+                      call.configured);
 }
 
 absl::StatusOr<Json> GetMembers(const Call& call) { return AskMembers(call.context, call.backups); }
@@ -121,8 +122,7 @@ absl::StatusOr<Json> GetMembers(const Call& call) { return AskMembers(call.conte
 absl::StatusOr<Json> GetJobs(const Call& call) {
   const ops::Context& context = call.context;
   const std::string& state_dir = context.config.state_dir;
-  return JobsJson(context.cluster, call.backups.inventory(),
-                  ops::Status(context, call.backups, call.catalog_age),
+  return JobsJson(context.cluster, call.backups.inventory(), call.Status(),
                   agent::LoadVerifyRecord(context.env, state_dir, context.cluster.name),
                   agent::LoadProblems(context.env, state_dir, context.cluster.name),
                   call.configured);
@@ -476,7 +476,7 @@ Response JsonApi::Get(std::string_view path, std::string_view query,
   ops::Context context = ContextOf(*cluster, messages);
   context.cancelled = &cancelled;
   absl::StatusOr<Json> result =
-      route->get({context, *loaded->backups, *parameters,
+      route->get({context, *loaded->backups, loaded->summary, *parameters,
                   source_.env.clock.Monotonic() - loaded->began, source_.configured});
   std::vector<ops::Message> all = messages.all();
   // Problems of the stores belong to the verdict; with every resource they would only repeat.
@@ -510,14 +510,16 @@ std::shared_ptr<const JsonApi::Loaded> JsonApi::ReadCatalog(const config::Cluste
   const base::Duration began = source_.env.clock.Monotonic();
   ops::Messages messages;
   absl::StatusOr<ops::Backups> backups;
+  agent::StoreSummary summary;
   // An exception would stay in the slot. Its text may quote a value.
   try {
     backups = ops::OpenBackups(ContextOf(cluster, messages), ops::Purpose::kInspect);
+    if (backups.ok()) summary = agent::SummarizeStores(*backups);
   } catch (const std::exception&) {
     backups = absl::InternalError("internal error; the command line may still work");
   }
-  return std::make_shared<const Loaded>(
-      Loaded{std::move(backups), messages.all(), began, source_.env.clock.Monotonic()});
+  return std::make_shared<const Loaded>(Loaded{std::move(backups), messages.all(), began,
+                                               source_.env.clock.Monotonic(), std::move(summary)});
 }
 
 std::shared_ptr<const JsonApi::Loaded> JsonApi::Load(const config::Cluster& cluster) {

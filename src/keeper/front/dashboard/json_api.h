@@ -11,6 +11,7 @@
 #include <vector>
 
 #include "absl/status/statusor.h"
+#include "agent/verdict.h"
 #include "base/mutex.h"
 #include "config/config.h"
 #include "ops/backups.h"
@@ -56,6 +57,7 @@ class JsonApi {
     std::vector<ops::Message> messages;
     base::Duration began{0};  // monotonic, as is `ended`
     base::Duration ended{0};
+    agent::StoreSummary summary;  // of `backups`, if they could be read
   };
   // A catalog is loaded on a thread of its own, so that a store that hangs holds up no request.
   using Loading = std::shared_future<std::shared_ptr<const Loaded>>;

@@ -97,6 +97,11 @@ absl::StatusOr<StatusResult> Status(const Context& context) {
 }
 
 StatusResult Status(const Context& context, const Backups& backups, base::Duration read_in) {
+  return Status(context, backups, agent::SummarizeStores(backups), read_in);
+}
+
+StatusResult Status(const Context& context, const Backups& backups, agent::StoreSummary stores,
+                    base::Duration read_in) {
   const config::Cluster& cluster = context.cluster;
   const agent::StateFile saved = SavedState(context.env, context.config, cluster);
   const catalog::Time now = context.env.clock.Wall();
@@ -104,8 +109,7 @@ StatusResult Status(const Context& context, const Backups& backups, base::Durati
   const capture::ExpectedHistory expected =
       agent::ExpectedMarks(backups.inventory(), remembers ? std::optional(saved) : std::nullopt);
   std::unique_ptr<capture::Cluster> opened;
-  agent::Evidence evidence =
-      agent::GatherEvidence(backups, agent::SummarizeStores(backups), expected, &opened);
+  agent::Evidence evidence = agent::GatherEvidence(backups, std::move(stores), expected, &opened);
   evidence.stores_read_in = read_in;
 
   StatusResult result{.cluster = cluster.name,

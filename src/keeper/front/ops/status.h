@@ -44,6 +44,9 @@ absl::StatusOr<StatusResult> Status(const Context& context);
 // Of backups that were opened with Purpose::kInspect, which began `read_in` ago.
 StatusResult Status(const Context& context, const Backups& backups,
                     base::Duration read_in = base::Duration(0));
+// The same with `stores`, the summary of `backups`. Making that reads the stores; this does not.
+StatusResult Status(const Context& context, const Backups& backups, agent::StoreSummary stores,
+                    base::Duration read_in);
 
 nlohmann::json ToJson(const StatusResult& result);
 // The entry of a cluster whose Status failed.
