@@ -36,6 +36,16 @@ def value(operator, name, key, revision, *flags):
     return operator.run("get", name, key, f"--at={revision}", *flags).stdout.strip()
 
 
+def check_protected(operator, plane, name="prod", *flags):
+    """A job drills on one host, and the other keepers hear of that through the store."""
+    def all_know():
+        pages = [host.sh(f"curl -fsS --noproxy '*' http://{host.address}:{plane.keeper_port}/metrics") for host in plane.members]
+        return all(f'engram_keeper_{metric}{{cluster="{name}"}} 1' in page for page in pages for metric in ("protected", "tested"))
+
+    wait_for("each keeper's verdict", all_know, seconds=120)
+    operator.check_backed_up(plane, name, *flags)
+
+
 def test_new_keys_and_a_new_store_leave_the_first_kit_valid(new_plane, operator):
     plane = new_plane(("m1", "m2"))
     first, second = plane.members
@@ -65,7 +75,7 @@ def test_new_keys_and_a_new_store_leave_the_first_kit_valid(new_plane, operator)
     moved = json.loads(operator.ok(*job(operator, plane, *move_words(operator), "--yes", "-o", "json")))
     assert moved["new_kit"] and backups_in(operator, "fleet/").items() < backups_in(operator, "new/").items()
     left = backups_in(operator, "fleet/")
-    operator.check_backed_up(plane)
+    check_protected(operator, plane)
     assert operator.kit.read_text() == kit and backups_in(operator, "fleet/") == left
     assert second.sh(f"{ON_HOST} get /first-day --at {first_day}") == "x\n"
     running = daemons(plane)
@@ -97,7 +107,7 @@ def test_a_keeper_that_cannot_use_the_new_store_is_put_back(new_plane, operator)
         done = operator.run(*job(operator, plane, *move_words(operator), "--yes"), "--timeout=20s")
     assert done.returncode == UNREACHABLE and "the step was undone" in done.stderr and host.path(f"{KEEPER}/keeper.yaml").read_text() == settings
     operator.ok(*job(operator, plane, *move_words(operator), "--yes"))
-    operator.check_backed_up(plane)
+    check_protected(operator, plane)
 
 
 @pytest.mark.slow
@@ -136,7 +146,7 @@ def test_a_job_that_is_killed_anywhere_is_finished_by_running_it_again(new_plane
     kits = sorted(operator.folder.glob("recovery-kit*"))
     assert len(kits) == (1 if what == "rotate" else 3), kits
     kit = f"--kit={kits[-1] if what == 'stolen' else operator.kit}"
-    operator.check_backed_up(plane, "prod", kit)
+    check_protected(operator, plane, "prod", kit)
     assert value(operator, "prod", "/first-day", first_day, kit) == "x"
     assert (keys_of(plane) == old_keys) == (what == "move")
     operator.ok("verify", "--all", "--deep", kit)
@@ -154,7 +164,7 @@ def test_stolen_keys_are_replaced_while_the_old_ones_still_write(new_plane, oper
         out, err = process.communicate()
     assert process.returncode == 0, err
     kit = f"--kit={json.loads(out)['recovery_kit']}"
-    operator.check_backed_up(plane, "prod", kit)
+    check_protected(operator, plane, "prod", kit)
     operator.ok("verify", "--all", "--deep", kit)
     for key, revision in list(written.items())[::max(1, len(written) // 10)]:
         assert value(operator, "prod", key, revision, kit) == "x"
@@ -200,7 +210,7 @@ def test_a_fleet_goes_through_a_rotation_a_move_and_a_theft(new_plane, operator)
     operator.ok(*job(operator, prod, "keys", "rotate", "--yes"))
     assert not set(keys_of(prod) + keys_of(other)) & set(old_keys)
     operator.ok(*job(operator, prod, *move_words(operator), "--yes"))
-    operator.check_backed_up(other, "search")
+    check_protected(operator, other, "search")
     assert value(operator, "prod", "/first-day", first_day, f"--kit={operator.kit}") == "x"
 
     # The thief has m3, whose keeper goes on, and the kit.
@@ -208,7 +218,7 @@ def test_a_fleet_goes_through_a_rotation_a_move_and_a_theft(new_plane, operator)
     loot = keys_of(prod)
     kit = json.loads(operator.ok(*job(operator, prod, "keys", "rotate", "--stolen", "--gone=m3", "--yes", "-o", "json")))["recovery_kit"]
     assert not set(keys_of(prod)) & set(loot)
-    operator.check_backed_up(other, "search", f"--kit={kit}")
+    check_protected(operator, other, "search", f"--kit={kit}")
     stolen.path(POD).unlink()
     wait_for("its keeper to stop", lambda: not stolen.run("grep -lx engram-keeper /proc/[0-9]*/comm").stdout)
     prod.members[0].ctl("member", "remove", f"{stolen.ctl('endpoint', 'status')[0]['Status']['header']['member_id']:x}", parse=str)
