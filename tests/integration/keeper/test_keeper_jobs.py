@@ -213,14 +213,14 @@ def test_a_fleet_goes_through_a_rotation_a_move_and_a_theft(new_plane, operator)
     check_protected(operator, other, "search")
     assert value(operator, "prod", "/first-day", first_day, f"--kit={operator.kit}") == "x"
 
-    # The thief has m3, whose keeper goes on, and the kit.
+    # The thief has m3 and the kit. A keeper that went on writing would stop the job: see the limits in recover-reference.md.
     stolen = prod.members.pop()
+    stolen.path(POD).unlink()
+    wait_for("its keeper to stop", lambda: not stolen.run("grep -lx engram-keeper /proc/[0-9]*/comm").stdout)
     loot = keys_of(prod)
     kit = json.loads(operator.ok(*job(operator, prod, "keys", "rotate", "--stolen", "--gone=m3", "--yes", "-o", "json")))["recovery_kit"]
     assert not set(keys_of(prod)) & set(loot)
     check_protected(operator, other, "search", f"--kit={kit}")
-    stolen.path(POD).unlink()
-    wait_for("its keeper to stop", lambda: not stolen.run("grep -lx engram-keeper /proc/[0-9]*/comm").stdout)
     prod.members[0].ctl("member", "remove", f"{stolen.ctl('endpoint', 'status')[0]['Status']['header']['member_id']:x}", parse=str)
     secret = prod.put("/after-the-theft")
     prod.members[0].sh(f"{ON_HOST} backup")
