@@ -1,8 +1,11 @@
 """`status` and the dashboard show each keeper's own verdict from the stores alone, and a silent keeper is a risk."""
+import json
 import os
 import re
 import shutil
 import subprocess
+import time
+from datetime import datetime
 
 import pytest
 from browser import chromium, settled, ui, watched_page
@@ -30,8 +33,17 @@ class Reader:
         return self.run("status", "-o", "json").json[0]
 
     def awaits(self, *states):
-        wait_for(f"the keepers to be {states}", lambda: sorted(one["state"] for one in self.status().get("keepers", [])) == sorted(states))
-        return self.status()
+        seen = {}
+
+        def is_so():
+            seen.update(status=self.status())
+            return sorted(one["state"] for one in seen["status"].get("keepers", [])) == sorted(states)
+
+        try:
+            wait_for(f"the keepers to be {states}", is_so)
+        except AssertionError as error:
+            raise AssertionError(f"{error}; last seen: {seen}") from None
+        return seen["status"]
 
 
 @pytest.fixture
@@ -128,6 +140,17 @@ def test_a_new_keeper_on_the_same_host_takes_the_place_of_the_old(two, tmp_path)
     assert Reader(first.start(), tmp_path).awaits("protected")["protected"]
 
 
+def test_keepers_that_ran_side_by_side_for_a_moment_do_not_replace_each_other(two, member, tmp_path):
+    first, second = (keeper.start(wait=False) for keeper in two)
+    wait_for("their first verdicts", lambda: len({path.parent for path in first.objects(kind="prod=verdicts")}) == 2)
+    signalled = time.time()
+    second.stop()
+    last = json.loads(max((first.store() / "prod=verdicts" / (second.state_dir / "writer").read_text().strip()).glob("*.json")).read_text().splitlines()[0])
+    assert last["stopped"] and datetime.fromisoformat(last["spans"][-1]["to"]).timestamp() > signalled - 0.002, (signalled, last)
+    member.kill()
+    Reader(first, tmp_path).awaits("at risk", "stopped")
+
+
 def test_a_verdict_that_was_changed_is_no_verdict(two, tmp_path):
     first = two[0].start()
     reader = Reader(first, tmp_path)
@@ -162,7 +185,8 @@ def test_the_first_kit_shows_a_fleet_and_retires_a_keeper(cleanup, adopt):
     site.run("restore", "trade", "--snapshot-file", "restored.db", *kit)
     renewed = site.rotate("--stolen")
     report = site.run("report", "--since=1h", "--kit", renewed, "-o", "json").json["clusters"]
-    assert all(one["protected_seconds"] > 0 and one["drills"] for one in report)
+    for one in report:
+        assert one["protected_seconds"] > 0 and one["drills"], one
     assert {one["cluster"]: len(one["restores"]) for one in report} == {"trade": 1, "search": 0, "ops": 0}
 
 

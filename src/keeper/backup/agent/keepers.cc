@@ -24,6 +24,12 @@ repository::Diary LastDiary(const repository::KeeperRecord& keeper, catalog::Tim
   });
 }
 
+// A name has whole seconds only, in which two keepers may also have run side by side.
+bool BeganAfter(const repository::KeeperRecord& keeper, catalog::Time time) {
+  return keeper.first_named >= std::chrono::floor<std::chrono::seconds>(time) &&
+         keeper.diaries.front().from() >= time;
+}
+
 }  // namespace
 
 std::string_view KeeperState::StateText() const {
@@ -53,10 +59,7 @@ std::optional<catalog::Time> ReleasedAt(const std::vector<repository::KeeperReco
     if (&other == &keeper) continue;
     for (const repository::Diary& later : other.diaries) {
       if (later.to() <= diary.to()) continue;
-      if (later.host == diary.host &&
-          other.first_named >= std::chrono::floor<std::chrono::seconds>(diary.to())) {
-        release(other.first_named);
-      }
+      if (later.host == diary.host && BeganAfter(other, diary.to())) release(other.first_named);
       if (!diary.timeline.empty() && !later.timeline.empty() && later.timeline != diary.timeline)
         release(later.from());
     }

@@ -4,6 +4,7 @@
 #include <signal.h>
 
 #include <atomic>
+#include <functional>
 #include <memory>
 #include <string>
 #include <thread>
@@ -122,6 +123,7 @@ absl::Status Run(repository::Environment env, const config::Config& config, Opti
   base::Metrics metrics;
   std::atomic<bool> stopping = false;
   std::vector<std::unique_ptr<agent::ClusterAgent>> agents;
+  std::vector<std::function<void()>> verdict_notes;
   for (const config::Cluster& cluster : config.clusters) {
     const DeletionAlarm alarm(env, config, cluster, metrics);
     options.agent.on_revision = alarm.Observer();
@@ -137,7 +139,9 @@ absl::Status Run(repository::Environment env, const config::Config& config, Opti
     }
     (*created)->AddJob(RecoveryJob(env, config, cluster));
     (*created)->AddJob(SetupJob(env, config, cluster, stopping));
-    RETURN_IF_ERROR(ops::WithExit(ops::kKey, AddVerdictJobs(**created, stopping)));
+    const auto note = AddVerdictJobs(**created, stopping);
+    if (!note.ok()) return ops::WithExit(ops::kKey, note.status());
+    verdict_notes.push_back(*note);
     if (cluster.heartbeat_url.given()) (*created)->AddJob(DeadManJob(**created, stopping));
     agents.push_back(*std::move(created));
   }
@@ -165,6 +169,7 @@ absl::Status Run(repository::Environment env, const config::Config& config, Opti
   threads.reserve(agents.size());
   for (const auto& one : agents) threads.emplace_back([&one] { one->Run(); });
   absl::Status ended = AwaitEnd(signals, agents);
+  for (const auto& note : verdict_notes) note();
   stopping = true;
   for (const auto& one : agents) one->Stop();
   if (api.ok()) api->reset();

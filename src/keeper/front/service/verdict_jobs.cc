@@ -60,22 +60,26 @@ agent::Job DeliveryJob(const agent::Context& context, const std::string& store,
 
 }  // namespace
 
-absl::Status AddVerdictJobs(agent::ClusterAgent& keeper, const std::atomic<bool>& stopping) {
+absl::StatusOr<std::function<void()>> AddVerdictJobs(agent::ClusterAgent& keeper,
+                                                     const std::atomic<bool>& stopping) {
   const agent::Context& context = keeper.context();
   ASSIGN_OR_RETURN(const std::shared_ptr<repository::VerdictRecorder> recorder,
                    repository::VerdictRecorder::Open(
                        repository::Repository::Of(context.env, context.config, context.cluster,
                                                   {.cancelled = &stopping}),
                        repository::HostName(), kNoteVerdictEvery));
-  keeper.AddJob({.step = [&keeper, &stopping, recorder] {
+  const std::function<void()> note = [&keeper, &stopping, recorder] {
     const agent::AgentReport report = keeper.report();
     // What fails because the daemon ends is no risk.
     if (report.judged && !stopping) recorder->Note(NotedVerdictOf(report));
+  };
+  keeper.AddJob({.step = [note] {
+    note();
     return kNoteVerdictEvery;
   }});
   for (const std::string& store : context.cluster.stores)
     keeper.AddJob(DeliveryJob(context, store, recorder, stopping));
-  return absl::OkStatus();
+  return note;
 }
 
 }  // namespace service

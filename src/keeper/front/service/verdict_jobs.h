@@ -3,14 +3,17 @@
 #pragma once
 
 #include <atomic>
+#include <functional>
 
-#include "absl/status/status.h"
+#include "absl/status/statusor.h"
 #include "agent/cluster_agent.h"
 
 namespace service {
 
 // One job notes the verdict, and one for each store delivers it, so that a store that hangs delays
-// nothing else. `stopping` outlives them.
-absl::Status AddVerdictJobs(agent::ClusterAgent& keeper, const std::atomic<bool>& stopping);
+// nothing else. `stopping` outlives them. The result notes the verdict at once. Call it last before
+// `stopping` is set, so that the record lasts until the stop.
+absl::StatusOr<std::function<void()>> AddVerdictJobs(agent::ClusterAgent& keeper,
+                                                     const std::atomic<bool>& stopping);
 
 }  // namespace service
