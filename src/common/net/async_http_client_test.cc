@@ -21,7 +21,8 @@ using base::StatusIs;
 constexpr base::Duration kLongEnough = std::chrono::seconds(60);
 
 // "/caller" gives the client's address, "/drop" closes the connection, "/drop-once" does so the
-// first time, and "/hold" is answered by Release. Others echo the body.
+// first time, "/count" tells how often it was asked for, and "/hold" is answered by Release. Others
+// echo the body.
 class ScriptedServer final : public HttpHandler {
  public:
   explicit ScriptedServer(const CertificatePair& pair) {
@@ -41,6 +42,7 @@ class ScriptedServer final : public HttpHandler {
   void OnRequest(std::shared_ptr<HttpExchange> x) override {
     const std::string_view path = x->path();
     if (path.starts_with("/drop") && (drops++ == 0 || path == "/drop")) return x->Abort();
+    if (path == "/count") return x->Respond(200, "text/plain", std::to_string(++count_));
     if (path == "/hold" && !released_) {
       held_.push_back(std::move(x));
       ++held;
@@ -75,6 +77,7 @@ class ScriptedServer final : public HttpHandler {
   uint16_t port_ = 0;
   std::vector<std::shared_ptr<HttpExchange>> held_;
   bool released_ = false;
+  int count_ = 0;
 };
 
 class AsyncHttpClientTest : public testing::Test {
@@ -159,6 +162,20 @@ TEST_F(AsyncHttpClientTest, ASilentServerDelaysNoOtherAndGetsLimitedConnections)
   std::set<std::string> callers;
   for (Pending& pending : held) callers.insert(BodyOf(std::move(pending)));
   EXPECT_EQ(callers.size(), HttpRoute::kConnectionsMax);
+}
+
+TEST_F(AsyncHttpClientTest, TheNewestGoesFirstOnceTheOldestHasUsedHalfOfItsTime) {
+  HttpRoute::connections_max = 1;
+  Pending held = Fetch(server_.Url(), {.target = "/hold"});
+  server_.WaitUntilHeld(1);
+  Pending oldest = Fetch(server_.Url(), {.target = "/count"}, true, std::chrono::seconds(1));
+  std::this_thread::sleep_for(std::chrono::milliseconds(600));
+  Pending newest = Fetch(server_.Url(), {.target = "/count"});
+  BodyOf(Fetch(server_.Url("https"), {.target = "/caller"}));  // so the loop has both
+
+  server_.Release();
+  EXPECT_EQ(BodyOf(std::move(newest)), "1");
+  HttpRoute::connections_max = HttpRoute::kConnectionsMax;
 }
 
 TEST_F(AsyncHttpClientTest, RefusesMoreBytesThanMayWaitAndGetsThemBack) {

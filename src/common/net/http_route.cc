@@ -1,5 +1,6 @@
 #include "net/http_route.h"
 
+#include <algorithm>
 #include <iterator>
 #include <utility>
 
@@ -61,7 +62,8 @@ void HttpRoute::Dispatch() {
     }
     const bool use_kept = next->may_use_kept && !idle_.empty();
     if (!use_kept) {
-      if (running_.size() >= connections_max || connecting_ >= kConnectingMax) return;
+      const size_t connecting_max = std::max(kConnectingMax, running_.size() - connecting_);
+      if (running_.size() >= connections_max || connecting_ >= connecting_max) return;
       if (!UpdateAddresses()) return;
       if (running_.size() + idle_.size() >= connections_max) idle_.pop_front();
     }

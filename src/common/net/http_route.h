@@ -17,9 +17,10 @@ namespace net {
 class HttpRoute {
  public:
   static constexpr size_t kConnectionsMax = 128;
-  // Of every route of the process. Lower under a small limit of open files.
+  // Of every route of the process. A server sets it by its limit of open files.
   static inline std::atomic<size_t> connections_max = kConnectionsMax;
-  // A handshake costs the other side's loop a millisecond or more.
+  // Or as many as are connected and busy, so that their number can double with each round of
+  // handshakes. A handshake costs the other side's loop a millisecond or more.
   static constexpr size_t kConnectingMax = 16;
   static constexpr size_t kRequestBytesMax = 4 << 20;  // with what each request costs here
 

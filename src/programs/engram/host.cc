@@ -47,7 +47,7 @@ ResourcePlan PlanResources(uint64_t files_max, unsigned cpus) {
   const auto files = static_cast<uint32_t>(std::min<uint64_t>(files_max, 1U << 30));
   ResourcePlan plan;
   plan.io_threads = std::max(2U, std::min(cpus, files / 128));
-  plan.calls_per_peer = std::clamp(files / 64, 2U, 128U);
+  plan.calls_per_peer = std::clamp(files / (files < 8192 ? 64 : 8), 2U, 2048U);
   plan.metrics_connections = std::clamp(files / 64, 4U, 1024U);
   const uint32_t from_peers = 16 + std::min(files / 16, 1024U);
   const uint32_t own = 48 + std::min(files / 32, 1024U) + plan.calls_per_peer +

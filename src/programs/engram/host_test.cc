@@ -20,7 +20,7 @@ TEST(PlanResources, LeavesDescriptorsForStorageAndPeersAtEveryLimit) {
 
 TEST(PlanResources, GivesClientsMostOfAUsualLimit) {
   EXPECT_GE(PlanResources(1024, 2).client_connections, 800U);
-  EXPECT_GE(PlanResources(65536, base::kCpusMax).client_connections, 62000U);
+  EXPECT_GE(PlanResources(65536, base::kCpusMax).client_connections, 60000U);
 }
 
 TEST(PlanResources, HasAThreadForEachCpuThatTheLimitCanAfford) {

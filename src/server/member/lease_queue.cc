@@ -10,9 +10,7 @@ namespace member {
 namespace {
 
 constexpr base::Duration kLeaseQueueTick = std::chrono::milliseconds(50);
-// Each request in flight takes one of the 128 connections to the leader.
 constexpr size_t kBatchesInFlightMax = 8;
-constexpr size_t kSinglesInFlightMax = 120;
 
 }  // namespace
 
@@ -50,7 +48,7 @@ void LeaseQueue::Send() {
   const Leader leader = parts_.leader();
   if (leader.id != 0 && leader != leader_) FollowLeader(leader);
 
-  const size_t requests_max = batch_size_ > 1 ? kBatchesInFlightMax : kSinglesInFlightMax;
+  const size_t requests_max = batch_size_ > 1 ? kBatchesInFlightMax : parts_.singles_max;
   while (leader.id != 0 && !order_.empty() && requests_.size() < requests_max) {
     Request request;
     std::vector<Query> queries;

@@ -52,7 +52,8 @@ class LeaseQueue {
   struct Parts {
     const MemberOptions& options;
     base::Executor& executor;
-    size_t batch_max = 1;  // queries in one request
+    size_t batch_max = 1;    // queries in one request
+    size_t singles_max = 1;  // requests in flight, where each has one query
     std::function<Leader()> leader;
     // Calls back once, on any thread.
     std::function<void(uint64_t leader, const std::vector<Query>&, ResultCallback<Results>)> send;

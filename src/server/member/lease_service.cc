@@ -12,6 +12,11 @@
 namespace member {
 namespace {
 
+// Each takes a connection to the leader. etcd renews one lease for each request, and does not serve
+// pipelined ones, so only more connections make up for the distance.
+constexpr size_t kTtlQueriesInFlightMax = 120;
+constexpr size_t kSingleRenewalsInFlightMax = 2000;
+
 base::Duration LeaderAttemptTimeout(const MemberOptions& options) {
   return std::max<base::Duration>(std::chrono::seconds(2), 2 * options.election_timeout());
 }
@@ -36,12 +41,14 @@ LeaseService::LeaseService(const Parts& parts)
       renewals_({.options = parts.options,
                  .executor = parts.retries,
                  .batch_max = kRenewalBatchMax,
+                 .singles_max = kSingleRenewalsInFlightMax,
                  .leader = [this] { return CurrentLeader(); },
                  .send = [this](uint64_t to, const auto& queries,
                                 auto done) { SendRenewals(to, queries, std::move(done)); }}),
       ttl_queries_(
           {.options = parts.options,
            .executor = parts.retries,
+           .singles_max = kTtlQueriesInFlightMax,
            .leader = [this] { return CurrentLeader(); },
            .send = [this](uint64_t to, const auto& queries,
                           auto done) { SendTimeToLive(to, queries.front(), std::move(done)); }}) {}
@@ -126,12 +133,12 @@ void LeaseService::SendTimeToLive(uint64_t leader, LeaseQueue::Query query,
 }
 
 // The only voter need not wait for a long entry: what it has not applied, nobody was told of.
-void LeaseService::Confirm(StatusCallback done) {
+void LeaseService::Confirm(ReadKind kind, StatusCallback done) {
   if (parts_.status.read_now) return done(absl::OkStatus());
-  parts_.raft.ReadAsLeader(std::move(done));
+  parts_.raft.ReadAsLeader(std::move(done), kind);
 }
 
-void LeaseService::RenewHere(int64_t id, ResultCallback<int64_t> done) {
+void LeaseService::RenewHere(int64_t id, ResultCallback<int64_t> done, ReadKind kind) {
   if (!parts_.lessor.is_primary()) return done(lease::NotPrimaryError());
   // The TTL is 0 only once the lease is gone: another leader may let it live. The caller retries.
   if (!parts_.lessor.Hold(id)) return done(NotRevokedYetError());
@@ -139,7 +146,7 @@ void LeaseService::RenewHere(int64_t id, ResultCallback<int64_t> done) {
     parts_.lessor.Release(id);
     reply(std::move(ttl));
   };
-  Confirm([this, id, reply = std::move(release)](const absl::Status& read) mutable {
+  Confirm(kind, [this, id, reply = std::move(release)](const absl::Status& read) mutable {
     if (!read.ok()) return reply(read);
     RenewHeld(id, /*cleared=*/false, std::move(reply));
   });
@@ -167,7 +174,8 @@ void LeaseService::RenewAllHere(std::vector<int64_t> ids,
   if (held.empty()) return batch->EndOne();
   batch->open += held.size();
 
-  Confirm([this, batch, all = std::move(ids), places = std::move(held)](const absl::Status& read) {
+  Confirm(ReadKind::kAsLeader, [this, batch, all = std::move(ids),
+                                places = std::move(held)](const absl::Status& read) {
     for (const size_t place : places) {
       const auto release = [this, batch, place, id = all[place]](absl::StatusOr<int64_t> ttl) {
         parts_.lessor.Release(id);
@@ -217,10 +225,11 @@ void LeaseService::ClearCheckpoint(int64_t id, ResultCallback<int64_t> done) {
 void LeaseService::TimeToLiveHere(int64_t id, bool keys,
                                   ResultCallback<std::optional<LeaseTtl>> done) {
   if (!parts_.lessor.is_primary()) return done(lease::NotPrimaryError());
-  Confirm([this, id, keys, reply = std::move(done)](const absl::Status& read) mutable {
-    if (!read.ok()) return reply(read);
-    ReadTimeToLive(id, keys, std::move(reply));
-  });
+  Confirm(ReadKind::kAsLeader,
+          [this, id, keys, reply = std::move(done)](const absl::Status& read) mutable {
+            if (!read.ok()) return reply(read);
+            ReadTimeToLive(id, keys, std::move(reply));
+          });
 }
 
 void LeaseService::ReadTimeToLive(int64_t id, bool keys,

@@ -44,7 +44,7 @@ class LeaseService {
                   ResultCallback<std::optional<LeaseTtl>> done);
 
   // The same without forwarding: an error unless this member leads.
-  void RenewHere(int64_t id, ResultCallback<int64_t> done);
+  void RenewHere(int64_t id, ResultCallback<int64_t> done, ReadKind kind = ReadKind::kAsLeader);
   void RenewAllHere(std::vector<int64_t> ids,
                     ResultCallback<std::vector<absl::StatusOr<int64_t>>> done);
   void TimeToLiveHere(int64_t id, bool keys, ResultCallback<std::optional<LeaseTtl>> done);
@@ -59,7 +59,7 @@ class LeaseService {
                     ResultCallback<LeaseQueue::Results> done);
   void SendTimeToLive(uint64_t leader, LeaseQueue::Query query,
                       ResultCallback<LeaseQueue::Results> done);
-  void Confirm(StatusCallback done);
+  void Confirm(ReadKind kind, StatusCallback done);
   // These require a confirmed leader, and the first two a held lease.
   void RenewHeld(int64_t id, bool cleared, ResultCallback<int64_t> done);
   void ClearCheckpoint(int64_t id, ResultCallback<int64_t> done);

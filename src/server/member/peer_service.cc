@@ -119,10 +119,13 @@ void PeerService::RenewLease(const std::string& body, Done done) {
                                         reply(BatchResponse(id, ttls));
                                       });
   }
+  // etcd forwards the renewals of a stream one after another, so each round trip here counts.
   parts_.leases.RenewHere(
-      id, [id, reply = std::move(done)](const absl::StatusOr<int64_t>& ttl) mutable {
+      id,
+      [id, reply = std::move(done)](const absl::StatusOr<int64_t>& ttl) mutable {
         reply(RenewalResponse(id, ttl));
-      });
+      },
+      ReadKind::kForFollower);
 }
 
 void PeerService::LeaseTimeToLive(std::string_view body, Done done) {

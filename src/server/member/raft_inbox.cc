@@ -118,9 +118,9 @@ bool RaftInbox::ReadQuietly(StatusCallback done) {
   return Enqueue(std::move(done), /*quietly=*/true);
 }
 
-void RaftInbox::ReadAsLeader(StatusCallback done) {
-  executor_.Post([this, reply = PendingReply<StatusCallback>(std::move(done))]() mutable {
-    loop_->Read(reply.Take(), ReadKind::kAsLeader);
+void RaftInbox::ReadAsLeader(StatusCallback done, ReadKind kind) {
+  executor_.Post([this, kind, reply = PendingReply<StatusCallback>(std::move(done))]() mutable {
+    loop_->Read(reply.Take(), kind);
   });
 }
 

@@ -43,7 +43,7 @@ class RaftInbox {
   // See RaftLoop::Read.
   void Read(StatusCallback done);
   [[nodiscard]] bool ReadQuietly(StatusCallback done);
-  void ReadAsLeader(StatusCallback done);
+  void ReadAsLeader(StatusCallback done, ReadKind kind);
   // Drops `message` when too many wait; raft sends again.
   void Step(raft::Message message);
   [[nodiscard]] bool StepQuietly(raft::Message message);

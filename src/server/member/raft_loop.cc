@@ -16,6 +16,7 @@ namespace {
 constexpr base::Duration kBulkRecheck = std::chrono::milliseconds(1);
 // A write of the WAL that takes so long is not waited for. The next round notices that.
 constexpr base::Duration kSlowWrite = std::chrono::milliseconds(50);
+constexpr size_t kVotersForAQuorumOfTwo = 3;
 
 // A slow write collects thousands of acknowledgements, which would overflow the leader's inbox.
 bool Supersedes(const raft::Message& later, const raft::Message& earlier) {
@@ -87,8 +88,16 @@ void RaftLoop::TakeProposals() {
 }
 
 void RaftLoop::Read(StatusCallback done, ReadKind kind) {
-  if (kind == ReadKind::kAsLeader && node_->role() != raft::Role::kLeader)
+  if (kind != ReadKind::kOnAnyMember && node_->role() != raft::Role::kLeader)
     return done(LeaderChangedError());
+  if (kind == ReadKind::kForFollower) {
+    kind = ReadKind::kAsLeader;
+    if (node_->HasCommittedInTerm() && !node_->HasPendingConfChange() &&
+        node_->conf_state().voters.size() <= kVotersForAQuorumOfTwo) {
+      return parts_.waiters.WhenApplied(
+          node_->commit_index(), Now() + parts_.options.request_timeout(), kind, std::move(done));
+    }
+  }
   reads_.Add(std::move(done), kind, Now());
   ScheduleRound();
 }

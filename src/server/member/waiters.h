@@ -25,6 +25,9 @@ enum class ReadKind : uint8_t {
   // Fails as soon as this member ceases to lead. A lease renewal must then get to the next leader,
   // however long this member takes to apply.
   kAsLeader,
+  // The same, for a request that a voter has forwarded because it follows this member. Where the
+  // two are a quorum, that confirms the leader as well as a round of heartbeats.
+  kForFollower,
 };
 
 // Told when the apply loop completes the calls of a batch, so that it can send their responses

@@ -1,5 +1,6 @@
 """Members that are far apart keep many leases alive, although clients repeat every renewal that is late."""
 import os
+import resource
 import time
 
 import pytest
@@ -42,6 +43,40 @@ def test_renewals_pass_both_ways_beside_a_member_that_knows_no_batches(other, cl
     for leader, follower in ((plain, batching), (batching, plain), (plain, batching)):
         lead(cluster, leader)
         assert renew_all(follower, leases) == [(lease, 600 + lease if lease < 6 else 0) for lease in leases]
+
+
+def distant_pair(cluster, leader_kind, follower_kind, round_trip):
+    cluster.peer_latency = round_trip / 2
+    leader, follower, _ = cluster.start_new(3, programs=[server_program(kind) for kind in (leader_kind, follower_kind, "etcd")], args=STEADY).nodes
+    lead(cluster, leader)
+    return leader, follower
+
+
+@pytest.mark.skipif(resource.getrlimit(resource.RLIMIT_NOFILE)[0] < 16384, reason="needs 16,384 open files")
+def test_a_follower_opens_more_connections_to_a_distant_etcd_leader(new_cluster):
+    leader, follower = distant_pair(new_cluster(proxied=True), "etcd", "engram", 0.4)
+    leader.ok("/v3/lease/grant", {"ID": 7, "TTL": 600})
+    connections = []
+    leader.proxy.change = lambda data: connections.append(len(leader.proxy.connections)) or data
+
+    leases = range(1, 801)
+    assert renew_all(follower, leases) == [(lease, 600 if lease == 7 else 0) for lease in leases]
+    assert max(connections) > 200
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(("kinds", "round_trip", "leases", "clients"), [(("etcd", "engram"), 0.4, 2000, 1000), (("engram", "etcd"), 0.2, 40, 10)],
+                         ids=["under etcd", "under Engram"])
+def test_a_mixed_cluster_keeps_the_leases_that_etcd_keeps(kinds, round_trip, leases, clients, new_cluster, seed):
+    """All clients use one follower. With ENGRAM_LEASE_CONTROL=etcd it prints etcd's figures."""
+    control = os.environ.get("ENGRAM_LEASE_CONTROL")
+    kinds, ttl = (control, control) if control else kinds, 5
+    leader, follower = distant_pair(new_cluster(proxied=True), *kinds, round_trip)
+    with LeaseClients([follower], leases, clients=clients, ttl=ttl, seed=seed) as renewing:
+        time.sleep(4 * ttl)
+        alive = len(leader.ok("/v3/lease/leases").get("leases", []))
+    print(f"{kinds[1]} under {kinds[0]}: {alive} of {leases} leases are alive; longest silence {renewing.longest_silence:.1f} s")
+    assert control or alive == leases
 
 
 def freeze(cluster):
