@@ -90,6 +90,56 @@ TEST_F(ClusterLeaseTest, ALeaseThatWasRevokedThroughAFollowerIsNotRenewed) {
   EXPECT_THAT(AwaitTtl(ttl), base::IsOkAndHolds(0));
 }
 
+TEST_F(ClusterLeaseTest, AFollowersRenewalWaitsForWhatIsCommittedButForNoRoundTrip) {
+  Start();
+  Node& leader = Leader();
+  const auto renew = [&leader] {
+    Ttl ttl = std::make_shared<Ttl::element_type>();
+    leader.member->leases().RenewHere(
+        7, [ttl](const absl::StatusOr<int64_t>& result) { *ttl = result; }, ReadKind::kForFollower);
+    return ttl;
+  };
+  Grant(leader, 7, 60);
+  network_.set_delay_steps(4);
+  const Ttl prompt = renew();
+  Step();
+  ASSERT_TRUE(prompt->has_value());
+  EXPECT_THAT(AwaitTtl(prompt), base::IsOkAndHolds(60));
+
+  leader.runtime->apply().set_busy(true);
+  Revoke(Follower(), 7);
+  const Ttl revoked = renew();
+  Pass(std::chrono::seconds(1));
+  leader.runtime->apply().set_busy(false);
+  EXPECT_THAT(AwaitTtl(revoked), base::IsOkAndHolds(0));
+}
+
+TEST_F(ClusterLeaseTest, AnExpiryDoesNotEndANewLeaseWithTheSameId) {
+  Start();
+  Node& leader = Leader();
+  int64_t id = 7;
+  for (Node* via : {&Follower(), &leader}) {
+    Grant(leader, ++id, 2);
+    leader.runtime->apply().set_busy(true);
+    pb::LeaseRevokeRequest revoke;
+    revoke.set_id(id);
+    pb::LeaseGrantRequest grant;
+    grant.set_id(id);
+    grant.set_ttl(60);
+    Result revoked;
+    Result granted;
+    via->member->Propose(RequestKind::kLeaseRevoke, revoke.SerializeAsString(), Into(&revoked));
+    via->member->Propose(RequestKind::kLeaseGrant, grant.SerializeAsString(), Into(&granted));
+    const uint64_t expired = leader.member->lessor().stats().expired;
+    ASSERT_TRUE(Until([&] { return leader.member->lessor().stats().expired > expired; }));
+    leader.runtime->apply().set_busy(false);
+
+    EXPECT_OK(Await(granted).status);
+    Pass(std::chrono::seconds(10));
+    EXPECT_TRUE(leader.member->lessor().Exists(id));
+  }
+}
+
 TEST_F(ClusterLeaseTest, ANewLeaderDoesNotRenewWhatTheOldOneRevoked) {
   Start();
   Node& old = Leader();

@@ -44,6 +44,9 @@ class Proposal {
   // Unless 0, it was decided by the leader of this term, by its own clocks. It is dropped, and not
   // passed on, unless this member still leads in that term.
   raft::Term leader_term = 0;
+  // Unless 0, it revokes a lease that had expired when this entry was applied. It is dropped if a
+  // later entry revokes that lease, since the id may belong to a new one by then.
+  raft::Index expired_at_index = 0;
   // Unless 0, it can no longer time out once this member's WAL has synced that entry.
   raft::Index timed_until_synced = 0;
   bool withheld = false;       // by the BulkBudget, which limits the bytes of such proposals itself

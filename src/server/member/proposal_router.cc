@@ -1,6 +1,7 @@
 #include "member/proposal_router.h"
 
 #include <algorithm>
+#include <optional>
 #include <utility>
 
 #include "base/bytes.h"
@@ -8,6 +9,8 @@
 #include "base/log.h"
 #include "base/status.h"
 #include "member/errors.h"
+#include "member/request.h"
+#include "member/views.h"
 #include "raft/codec.h"
 
 namespace member {
@@ -15,6 +18,13 @@ namespace {
 
 // The leader can append nothing of a forwarded batch until all of it has arrived.
 constexpr uint64_t kProposalBatchBytes = 512 << 10;
+
+std::optional<uint64_t> LeaseRevokedBy(const raft::Buffer& data) {
+  RequestView request;
+  if (!DecodeRequest(data.view(), &request) || request.kind != RequestKind::kLeaseRevoke)
+    return std::nullopt;
+  return VarintField(request.message, 1);
+}
 
 }  // namespace
 
@@ -79,7 +89,30 @@ absl::Status ProposalRouter::ReasonToDrop(const Proposal& proposal, base::Durati
   const bool still_leads =
       node_.role() == raft::Role::kLeader && node_.term() == proposal.leader_term;
   if (proposal.leader_term != 0 && !still_leads) return NotLeaderError();
+  if (proposal.expired_at_index != 0 && IsRevokedAlready(proposal))
+    return absl::AbortedError("the lease is being revoked");
   return absl::OkStatus();
+}
+
+void ProposalRouter::NoteRevocation(const raft::Buffer& data, raft::Index index) {
+  if (node_.role() != raft::Role::kLeader) return;
+  if (const std::optional<uint64_t> lease = LeaseRevokedBy(data)) revocations_[*lease] = index;
+}
+
+bool ProposalRouter::IsRevokedAlready(const Proposal& expiry) const {
+  const auto found = revocations_.find(LeaseRevokedBy(expiry.data).value_or(0));
+  return found != revocations_.end() && found->second > expiry.expired_at_index;
+}
+
+// A leader expires no lease before it has applied the entries of earlier terms.
+void ProposalRouter::ForgetRevocations() {
+  if (node_.role() != raft::Role::kLeader) revocations_.clear();
+  if (revocations_.empty()) return;
+  raft::Index known = status_.applied_index;
+  for (const ProposalPtr& proposal : held_) {
+    if (proposal->expired_at_index != 0) known = std::min(known, proposal->expired_at_index);
+  }
+  absl::erase_if(revocations_, [known](const auto& entry) { return entry.second <= known; });
 }
 
 void ProposalRouter::FlushOwn(base::Duration now, bool hold) {
@@ -107,6 +140,7 @@ void ProposalRouter::FlushOwn(base::Duration now, bool hold) {
     if (!hold && CanPropose() &&
         (is_change ? !HoldChange(proposal->data, now) : bulk_.Admit(*proposal, now))) {
       if (is_change && RemovesSelf(proposal->data)) own_removal_id_ = proposal->request_id;
+      if (!is_change) NoteRevocation(proposal->data, node_.last_index() + batch.size() + 1);
       batch_bytes += proposal->data.size();
       batch.push_back(std::move(proposal));
       // A change travels alone, since the leader holds or drops a whole message.
@@ -169,6 +203,10 @@ void ProposalRouter::FlushForwarded(base::Duration now) {
       return entry.type == raft::EntryType::kConfChange && HoldChange(entry.data, now);
     };
     if (CanPassOn() && std::none_of(entries.begin(), entries.end(), has_to_wait)) {
+      for (const raft::Entry& entry : entries) {
+        if (entry.type == raft::EntryType::kNormal)
+          NoteRevocation(entry.data, node_.last_index() + entries.size());
+      }
       const absl::Status stepped = node_.Step(std::move(forwarded.message));
       if (!stepped.ok()) LOG_DEBUG("dropped a forwarded proposal", {"error", stepped});
     } else if (held_bytes <= options_.held_bytes_max) {
@@ -211,6 +249,7 @@ bool ProposalRouter::RemovesSelf(const raft::Buffer& data) const {
 }
 
 void ProposalRouter::Tick(base::Duration now) {
+  ForgetRevocations();
   const auto timed_out = [&](const Proposal& proposal) {
     return now - proposal.started > options_.request_timeout &&
            (proposal.timed_until_synced == 0 || status_.synced_index < proposal.timed_until_synced);

@@ -8,6 +8,7 @@
 //   it is large, and other large ones are under way     held; see BulkBudget
 //   it is a membership change, and one is not applied   the same, and then checked again
 //   its client has gone while it was held               dropped
+//   it ends an expired lease that is being revoked      dropped
 //   it removes the leader                               the leader transfers its leadership first
 //   a later term began without a transfer               fails: it may have been lost
 #pragma once
@@ -17,6 +18,7 @@
 #include <utility>
 #include <vector>
 
+#include "absl/container/flat_hash_map.h"
 #include "absl/status/status.h"
 #include "base/clock.h"
 #include "member/bulk_budget.h"
@@ -85,6 +87,10 @@ class ProposalRouter {
   absl::Status CheckAgain(const raft::Buffer& data) const;
   bool RemovesSelf(const raft::Buffer& data) const;
   absl::Status ReasonToDrop(const Proposal& proposal, base::Duration now) const;
+  // `data` enters this leader's log, at `index` or before.
+  void NoteRevocation(const raft::Buffer& data, raft::Index index);
+  bool IsRevokedAlready(const Proposal& expiry) const;
+  void ForgetRevocations();
   void FlushOwn(base::Duration now, bool hold);
   void FlushForwarded(base::Duration now);
   void ProposeBatch(std::vector<ProposalPtr> proposals);
@@ -100,6 +106,7 @@ class ProposalRouter {
   BulkBudget bulk_;
   std::vector<ProposalPtr> held_;
   std::vector<Forwarded> forwarded_;
+  absl::flat_hash_map<uint64_t, raft::Index> revocations_;  // by lease id
   // Decided once for a whole Flush, or forwarded proposals could always take the room.
   bool log_has_room_ = true;
   raft::Term transfer_term_ = 0;  // in which the target of the latest transfer campaigns

@@ -2,6 +2,7 @@
 
 #include <algorithm>
 #include <memory>
+#include <optional>
 #include <utility>
 #include <vector>
 
@@ -17,6 +18,8 @@ constexpr size_t kExpiredPerBatch = 256;
 constexpr base::Duration kBatchPauseMin = std::chrono::milliseconds(25);
 constexpr size_t kCheckpointsPerRound = 1000;
 constexpr int kTicksOfAStall = 3;
+// An expiry yields to a revocation that is under way. That one may be denied, again and again.
+constexpr int64_t kExpiryYieldsSecondsMax = 60;
 
 }  // namespace
 
@@ -60,6 +63,7 @@ void LeaseExpiry::Tick(base::Duration now) {
 void LeaseExpiry::RevokeExpired() {
   const base::Duration begun = context_.Now();
   if (revoking_ || begun - last_tick_ > kTicksOfAStall * context_.options.tick) return;
+  const raft::Index applied = context_.status.applied_index;
   const std::vector<int64_t> expired = context_.state.lessor().TakeExpired(kExpiredPerBatch);
   revoking_ = expired.size() == kExpiredPerBatch;
 
@@ -76,7 +80,9 @@ void LeaseExpiry::RevokeExpired() {
     request.set_id(id);
     CallbackProposal::Fn done;
     if (revoking_ && id == expired.back()) done = then_next_batch;
-    ProposeAsLeader(RequestKind::kLeaseRevoke, request, std::move(done));
+    const std::optional<lease::LeaseInfo> info = context_.state.lessor().Find(id);
+    const bool yields = !info.has_value() || info->remaining_seconds > -kExpiryYieldsSecondsMax;
+    ProposeAsLeader(RequestKind::kLeaseRevoke, request, std::move(done), yields ? applied : 0);
   }
 }
 
@@ -92,9 +98,10 @@ void LeaseExpiry::WriteCheckpoints() {
 
 // A leader that stood still finds all leases expired, though they may live on with its successor.
 void LeaseExpiry::ProposeAsLeader(RequestKind kind, const google::protobuf::MessageLite& request,
-                                  CallbackProposal::Fn done) {
+                                  CallbackProposal::Fn done, raft::Index expired_at_index) {
   auto proposal = std::make_unique<CallbackProposal>(std::move(done));
   proposal->leader_term = promoted_term_;
+  proposal->expired_at_index = expired_at_index;
   proposal->identity = context_.state.auth().RootIdentity();
   context_.raft.Propose(kind, request.SerializeAsString(), std::move(proposal));
 }

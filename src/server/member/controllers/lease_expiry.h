@@ -21,7 +21,7 @@ class LeaseExpiry final : public Controller {
   void RevokeExpired();
   void WriteCheckpoints();
   void ProposeAsLeader(RequestKind kind, const google::protobuf::MessageLite& request,
-                       CallbackProposal::Fn done = nullptr);
+                       CallbackProposal::Fn done = nullptr, raft::Index expired_at_index = 0);
 
   const ControllerContext& context_;
   raft::Term promoted_term_ = 0;
