@@ -19,6 +19,8 @@ namespace {
 constexpr base::Duration kJoinTimeout = std::chrono::seconds(10);
 // For an address that may lead nowhere, so that the whole time passes.
 constexpr base::Duration kBootstrapCheckTimeout = std::chrono::seconds(3);
+// For one that could only confirm what another has told.
+constexpr base::Duration kSecondOpinionTimeout = std::chrono::milliseconds(500);
 constexpr int kOk = 200;
 constexpr int kPreconditionFailed = 412;
 
@@ -123,7 +125,8 @@ absl::Status CheckVersions(const MemberOptions& options, const std::vector<clust
   bool compatible = false;
   bool responded = false;
   for (const cluster::Member& other : others) {
-    const auto versions = AskVersions(transport, other.peer_urls, kJoinTimeout);
+    const auto versions =
+        AskVersions(transport, other.peer_urls, compatible ? kSecondOpinionTimeout : kJoinTimeout);
     if (!versions.ok()) {
       LOG_WARN("failed to get version", {"remote-member-id", base::IdToHex(other.id)},
                {"error", versions.status()});
@@ -156,10 +159,12 @@ absl::StatusOr<JoinedCluster> JoinCluster(const MemberOptions& options,
         "couldn't find local name \"{}\" in the initial cluster configuration", options.name));
   }
   std::optional<RemoteCluster> remote;
+  std::string responding_url;
   for (const std::string& url : OtherUrls(options)) {
     auto asked = AskMembers(transport, url, kJoinTimeout);
     if (asked.ok()) {
       remote = *std::move(asked);
+      responding_url = url;
       break;
     }
     LOG_WARN("failed to get cluster response", {"address", url + "/members"},
@@ -201,7 +206,12 @@ absl::StatusOr<JoinedCluster> JoinCluster(const MemberOptions& options,
     return AlreadyBootstrapped(options, joined.member_id);
   if (learners > options.max_learners)
     return CannotJoin("membership: too many learner members in cluster");
-  RETURN_IF_ERROR(CheckVersions(options, joined.others, transport));
+  // The one that is known to respond goes first, so that nothing waits long for a frozen one.
+  std::vector<cluster::Member> to_ask = joined.others;
+  std::ranges::stable_partition(to_ask, [&](const cluster::Member& other) {
+    return std::ranges::count(options.initial_cluster.at(names.at(other.id)), responding_url) > 0;
+  });
+  RETURN_IF_ERROR(CheckVersions(options, to_ask, transport));
   return joined;
 }
 

@@ -15,13 +15,16 @@ class TableTransport final : public peer::Transport {
   void Send(std::vector<raft::Message>) override {}
   absl::StatusOr<peer::Answer> Ask(const std::string& url, const peer::Question& question,
                                    base::Duration timeout) override {
-    if (timeout < latency) return absl::DeadlineExceededError("i/o timeout");
+    if (url == frozen) waited += timeout;
+    if (timeout < latency || url == frozen) return absl::DeadlineExceededError("i/o timeout");
     const auto it = table.find(url + question.path);
     if (it == table.end()) return absl::UnavailableError("connection refused");
     return it->second;
   }
   std::map<std::string, peer::Answer> table;
   base::Duration latency{};
+  std::string frozen;       // a URL
+  base::Duration waited{};  // for that one
 };
 
 class JoinTest : public ::testing::Test {
@@ -102,6 +105,15 @@ TEST_F(JoinTest, WaitsForSlowPeers) {
   transport.latency = std::chrono::milliseconds(1200);
   EXPECT_OK(JoinCluster(options, transport));
   EXPECT_FALSE(CheckNotBootstrapped(options, 906894248056116548U, transport).ok());
+}
+
+TEST_F(JoinTest, HardlyWaitsForAFrozenPeerOnceAnotherHasResponded) {
+  options.initial_cluster["c"] = {transport.frozen = "http://c:1"};
+  Members(R"([{"id":1,"peerURLs":["http://c:1"]},{"id":2,"peerURLs":["http://a:1"]},)"
+          R"({"id":5,"peerURLs":["http://b:1","http://b:2"]}])");
+  transport.table["http://a:1/downgrade/enabled"] = {.status = 200, .body = "false"};
+  EXPECT_OK(JoinCluster(options, transport));
+  EXPECT_LT(transport.waited, std::chrono::seconds(1));
 }
 
 TEST_F(JoinTest, AMemberThatServedOnceDoesNotJoinAgain) {

@@ -1,5 +1,6 @@
 """Members that find each other by name, as pods do, in a network of the test's own whose name server it controls."""
 import contextlib
+import math
 import os
 import statistics
 import subprocess
@@ -28,7 +29,7 @@ class Pod(Node):
 
     def command(self):
         flags = [flag for flag in super().command() if not flag.startswith("--listen-peer-urls")]
-        return [*flags, f"--listen-peer-urls={self.scheme}://{self.address}:2380", *(["--engram-autopilot"] if self.program == ENGRAM else [])]
+        return [*flags, f"--listen-peer-urls={self.scheme}://{self.address}:2380"]
 
 
 @contextlib.contextmanager
@@ -176,14 +177,20 @@ def seconds_of_each_start(resolver, condition, program):
         return time.monotonic() - began
 
     with three_pods(resolver, program=program, env=None, args=["--strict-reconfig-check=false"]) as cluster:
-        gone, *running = cluster.nodes
+        gone = cluster.nodes[-1 if condition == "frozen" else 0]  # a join asks them in this order
+        running = [pod for pod in cluster.nodes if pod is not gone]
         resolver.hosts["m4.test"] = "127.0.1.4"
         impose(resolver, condition, gone)
         founding = timed(running)
         follower, = cluster.followers()
+        leader = cluster.leader()
+        if condition == "frozen":
+            gone.start().pause()
         follower.kill()
         restart = timed([follower])
-        joiner = cluster.join("m4", learner=True, via=cluster.leader(), program=program)
+        if condition == "shared" and program != ENGRAM:  # a joining etcd takes the id of another member
+            return founding, restart, math.inf
+        joiner = cluster.join("m4", learner=True, via=leader, program=program)
         began = time.monotonic()
         joiner.await_ready()
         return founding, restart, time.monotonic() - began
@@ -194,11 +201,11 @@ def compare_starts(resolver, condition, etcd):
     for program in (ENGRAM, etcd):
         runs = [seconds_of_each_start(resolver, condition, program) for _ in range(3)]
         medians[program] = [round(statistics.median(seconds), 1) for seconds in zip(*runs, strict=True)]
-    print(f"{condition} names, seconds to found, restart and join: Engram {medians[ENGRAM]}, etcd {medians[etcd]}")
+    print(f"{condition}, seconds to found, restart and join: Engram {medians[ENGRAM]}, etcd {medians[etcd]}")
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("condition", ["plain", "missing", "silent", "slow"])
+@pytest.mark.parametrize("condition", ["plain", "missing", "silent", "slow", "shared", "frozen"])
 def test_members_found_restart_and_join_wherever_etcd_does(condition):
-    """With -s it prints the times. Under shared names, a joining etcd takes the id of another member."""
+    """With -s it prints the times. "frozen" has plain names, and a member that is paused after the founding."""
     private_dns.run(compare_starts, condition, server_program("etcd"))
