@@ -1,5 +1,5 @@
-// Arbitrary bytes as the journal of replacements and as a cluster record: what is accepted encodes
-// to the same bytes.
+// Arbitrary bytes as the journal of replacements, a cluster record and a log's position: what is
+// accepted encodes to the same bytes.
 #include <fmt/format.h>
 
 #include <cstddef>
@@ -10,6 +10,7 @@
 #include "base/crc32c.h"
 #include "replace/cluster_record.h"
 #include "replace/journal.h"
+#include "replace/log_position.h"
 
 extern "C" int LLVMFuzzerTestOneInput(const uint8_t* data, size_t size) {
   const std::string bytes(reinterpret_cast<const char*>(data), size);
@@ -17,6 +18,8 @@ extern "C" int LLVMFuzzerTestOneInput(const uint8_t* data, size_t size) {
        {bytes, bytes + fmt::format("crc32c {:08x}\n", base::Crc32c(0, bytes))}) {
     if (const auto record = replace::DecodeClusterRecord(text))
       CHECK(replace::EncodeClusterRecord(*record) == text);
+    if (const auto position = replace::DecodeLogPosition(text))
+      CHECK(replace::EncodeLogPosition(*position) == text);
     const auto journal = replace::DecodeJournal(text);
     if (!journal.ok()) continue;
     CHECK(replace::EncodeJournal(*journal) == text);

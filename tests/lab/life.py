@@ -76,7 +76,7 @@ class Life(disasters.Site):
         for node in self.lab.nodes:
             self.lab.eventually(node, """rm -rf bundled && engram-keeper bundle extract --into /root/bundled &&
                 [ ! -e bundled/etc/kubernetes/pki/etcd/cluster-record ] && for folder in /etc/kubernetes/{manifests,pki,encryption}; do
-                  diff -rq -x '.*' -x cluster-record $folder bundled$folder >&2 || { sleep 3; exit 1; }
+                  diff -rq -x '.*' -x 'cluster-record*' $folder bundled$folder >&2 || { sleep 3; exit 1; }
                 done""", seconds=PATIENCE_SECONDS // 2)
 
 

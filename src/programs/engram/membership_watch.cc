@@ -23,6 +23,7 @@ bool SetTrouble(prometheus::Gauge& gauge, bool troubled) {
 
 struct MembershipWatch {
   const member::Member& watched;
+  replace::LogPositionFile& position;
   bool has_peer_url_flag = false;
   prometheus::Gauge& write_fails;
   prometheus::Gauge& other_peer_url;
@@ -34,7 +35,8 @@ struct MembershipWatch {
     if (options.cluster_record.empty()) return;
     const replace::ClusterRecord record = replace::ClusterRecordOf(
         options.name, watched.cluster_id(), watched.id(), *watched.membership());
-    const absl::Status status = replace::WriteClusterRecord(options, record);
+    absl::Status status = replace::WriteClusterRecord(options, record);
+    if (status.ok()) status = UpdateLogPosition(watched, position);
     if (SetTrouble(write_fails, !status.ok())) {
       LOG_ERROR(
           "cannot write the cluster record; if this member is wiped, it may found an empty cluster",
@@ -71,13 +73,21 @@ struct MembershipWatch {
 
 }  // namespace
 
+absl::Status UpdateLogPosition(const member::Member& member, replace::LogPositionFile& position) {
+  // Without syncs, a power cut may take any write.
+  if (member.options().cluster_record.empty() || member.options().no_fsync) return absl::OkStatus();
+  return position.Update(member.status().last_write_index, member.status().synced_index);
+}
+
 std::unique_ptr<Repeating> WatchMembership(const Config& config, const member::Member& member,
+                                           replace::LogPositionFile& position,
                                            base::Metrics& metrics) {
   const auto contradicts = [&metrics](const std::string& flag) -> prometheus::Gauge& {
     return metrics.Gauge("engram_flag_contradicts_membership",
                          "1 if the stored membership overrides this flag.", {{"flag", flag}});
   };
   MembershipWatch watch{.watched = member,
+                        .position = position,
                         .has_peer_url_flag = config.IsGiven("initial-advertise-peer-urls"),
                         .write_fails = metrics.Gauge("engram_cluster_record_failing",
                                                      "1 if the cluster record cannot be written."),

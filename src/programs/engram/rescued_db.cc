@@ -9,6 +9,7 @@
 #include "base/status.h"
 #include "member/replaced_dir.h"
 #include "mvcc/backend.h"
+#include "replace/log_position.h"
 
 namespace engram {
 namespace {
@@ -62,8 +63,9 @@ absl::Status CheckNoRescuedDb(const member::MemberOptions& options) {
       "this member's files were replaced by an older copy while it was running. {} has all "
       "acknowledged writes. Move {} aside, and restore that file from there with 'engramutl "
       "snapshot restore' and this member's --data-dir, --name, --initial-cluster and "
-      "--initial-advertise-peer-urls. To start on the older copy instead, delete that file",
-      path, options.data_dir);
+      "--initial-advertise-peer-urls. To start on the older copy instead, delete that file{}",
+      path, options.data_dir,
+      options.cluster_record.empty() ? "" : " and " + replace::LogPositionPath(options));
 }
 
 }  // namespace engram

@@ -34,6 +34,7 @@
 #include "repair/service.h"
 #include "repair/voucher.h"
 #include "replace/cluster_record.h"
+#include "replace/log_position.h"
 #include "rescued_db.h"
 #include "scrubber.h"
 #include "self_replacement.h"
@@ -167,6 +168,7 @@ struct Server::Parts {
   std::unique_ptr<peer::HttpTransport> transport;
   std::unique_ptr<api::ServerMetrics> server_metrics;
   std::optional<member::MemberOptions> member_options;
+  std::unique_ptr<replace::LogPositionFile> log_position;  // once the member has caught up
   mvcc::UsageMeter usage_meter;
   std::unique_ptr<space::Pilot> pilot;  // with autopilot only, like the next two
   std::unique_ptr<space::PeerRoute> pilot_route;
@@ -393,7 +395,8 @@ absl::Status Server::Start() {
       std::make_unique<api::CorruptionChecker>(*p.member, p.metrics, std::move(checks));
   RETURN_IF_ERROR(AwaitUnlessInterrupted(p.corruption_checker->StartResult(), interrupted_,
                                          p.replacement.get()));
-  p.membership_watch = WatchMembership(config_, *p.member, p.metrics);
+  p.log_position = std::make_unique<replace::LogPositionFile>(*p.member_options);
+  p.membership_watch = WatchMembership(config_, *p.member, *p.log_position, p.metrics);
   if (p.replacement != nullptr) {
     RETURN_IF_ERROR(p.replacement->Finish(*p.member));
     ExportReplacements(*p.member_options, p.metrics);
@@ -439,6 +442,7 @@ absl::Status Server::OpenMember() {
   const absl::Cleanup opened = [this] { opening_member_ = false; };
   if (interrupted_.is_set()) return absl::CancelledError("interrupted");
   if (config_.salvage_db) RETURN_IF_ERROR(member::SalvageDb(*p.member_options));
+  RETURN_IF_ERROR(replace::CheckNoOlderCopy(*p.member_options));
   ASSIGN_OR_RETURN(p.member,
                    member::Member::Start(*p.member_options, *p.transport, *p.server_metrics));
   return absl::OkStatus();
@@ -476,6 +480,10 @@ void Server::Stop() {
   if (p.member != nullptr) {
     const absl::Status stopped = p.member->Stop();
     if (!stopped.ok()) LOG_ERROR("failed to commit the db file at shutdown", {"error", stopped});
+  }
+  if (p.log_position != nullptr && p.log_position->is_open()) {
+    const absl::Status noted = UpdateLogPosition(*p.member, *p.log_position);
+    if (!noted.ok()) LOG_WARN("cannot record the position of the log", {"error", noted});
   }
   if (p.loops != nullptr) p.loops->Stop();
   if (p.peer_loop != nullptr) p.peer_loop->Stop();

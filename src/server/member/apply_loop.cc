@@ -14,6 +14,31 @@ namespace {
 
 constexpr size_t kInlineEntriesMax = 16;
 
+// The others are reads, or what members propose by themselves in an idle cluster.
+bool IsClientWrite(RequestKind kind) {
+  switch (kind) {
+    case RequestKind::kPut:
+    case RequestKind::kDeleteRange:
+    case RequestKind::kTxn:
+    case RequestKind::kLeaseGrant:
+    case RequestKind::kLeaseRevoke:
+    case RequestKind::kAuthEnable:
+    case RequestKind::kAuthDisable:
+    case RequestKind::kAuthUserAdd:
+    case RequestKind::kAuthUserDelete:
+    case RequestKind::kAuthUserChangePassword:
+    case RequestKind::kAuthUserGrantRole:
+    case RequestKind::kAuthUserRevokeRole:
+    case RequestKind::kAuthRoleAdd:
+    case RequestKind::kAuthRoleDelete:
+    case RequestKind::kAuthRoleGrantPermission:
+    case RequestKind::kAuthRoleRevokePermission:
+      return true;
+    default:
+      return false;
+  }
+}
+
 // Leaves `proposal` among the waiters, where it can time out, and returns one that completes it.
 ProposalPtr LeaveWaiting(ProposalPtr proposal, Waiters& waiters) {
   const uint64_t id = proposal->request_id;
@@ -77,6 +102,7 @@ absl::Status ApplyLoop::WaitForDb(const raft::Entry* last_applied) {
 absl::Status ApplyLoop::Apply(const raft::Entry& entry) {
   if (entry.type != raft::EntryType::kNormal) {
     ASSIGN_OR_RETURN(auto verdict, parts_.state.ApplyConfChange(entry));
+    parts_.status.last_write_index.store(entry.index, std::memory_order_relaxed);
     conf_changes_.push_back({.index = entry.index, .verdict = std::move(verdict)});
     return absl::OkStatus();
   }
@@ -85,6 +111,8 @@ absl::Status ApplyLoop::Apply(const raft::Entry& entry) {
   ProposalPtr proposal;
   if (!entry.data.empty() && DecodeRequest(entry.data.view(), &request))
     proposal = parts_.waiters.Take(request.id);
+  if (IsClientWrite(request.kind))
+    parts_.status.last_write_index.store(entry.index, std::memory_order_relaxed);
   // A compaction's response waits for a commit of the db. A physical one may rightly outlast the
   // request timeout, but not while it waits for the WAL.
   if (proposal != nullptr && request.kind == RequestKind::kCompaction) {

@@ -34,6 +34,8 @@ struct MemberStatus {
   // Written by the apply loop.
   std::atomic<uint64_t> applied_index{0};
   std::atomic<uint64_t> applied_term{0};
+  // The last entry since the start that asks to change keys, leases, auth or the members.
+  std::atomic<uint64_t> last_write_index{0};
 
   // Set by whoever meets a fatal error. Nothing is written or acknowledged afterwards.
   std::atomic<bool> failed{false};

@@ -7,6 +7,7 @@
 #include "base/status.h"
 #include "base/testing.h"
 #include "replace/cluster_record.h"
+#include "replace/log_position.h"
 #include "replace/own_data.h"
 #include "replace/world_for_test.h"
 #include "support/memory_files.h"
@@ -102,6 +103,34 @@ TEST(ClusterRecordTest, APowerCutLeavesTheOldOneOrTheNew) {
       files.CrashAll(keep);
       const std::string left = files.Contents("/etc/record").value();
       EXPECT_TRUE(left == EncodeClusterRecord(next) || (!written && left == kGoldenRecord));
+    }
+  }
+}
+
+TEST(LogPositionTest, APowerCutLeavesNoneThatIsAheadOfTheLog) {
+  for (const bool keep : {false, true}) {
+    bool written = false;
+    for (uint64_t step = 1; !written; ++step) {
+      test_support::MemoryFiles files;
+      files.Put("/etc/record", std::string(kGoldenRecord));
+      files.Put("/data/member/other", "");
+      const member::MemberOptions options{
+          .data_dir = "/data", .cluster_record = "/etc/record", .files = &files};
+      const auto recorded = [&files] {
+        return DecodeLogPosition(files.Contents("/etc/record.position").value_or(""));
+      };
+      files.FailAt(step, absl::InternalError("power cut"));
+      {
+        LogPositionFile position(options);
+        written = position.Update(5, 7).ok() && position.Update(9, 8).ok();
+      }
+      files.CrashAll(keep);
+      if (const auto left = recorded()) {
+        EXPECT_THAT(left->index, testing::AnyOf(5U, 8U));
+        EXPECT_EQ(files.Contents("/data/member/log-id").value_or(""),
+                  fmt::format("{:016x}", left->log_id));
+      }
+      EXPECT_TRUE(!written || !keep || recorded().value_or(LogPosition()).index == 8);
     }
   }
 }
