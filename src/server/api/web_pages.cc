@@ -17,6 +17,27 @@ bool IsOwnOrigin(std::string_view origin, const net::ConnectionInfo& connection)
          origin == "http://localhost:" + address.substr(address.rfind(':') + 1);
 }
 
+// A page can change Accept-Language, but not remove it.
+bool HasBrowserHeader(const net::HttpExchange& exchange) {
+  return std::ranges::any_of(exchange.headers(), [](const net::Header& header) {
+    return net::EqualsIgnoringCase(header.name, "Origin") ||
+           net::EqualsIgnoringCase(header.name, "Accept-Language");
+  });
+}
+
+// A page's GET of its own name has no Origin, and that name may have been rebound. An address or
+// `localhost` cannot be. Some libraries send a browser's headers, so health checks are left alone.
+std::string PageOriginOf(const net::HttpExchange& exchange) {
+  const std::string_view origin = exchange.header("Origin");
+  const bool tells_much = exchange.path() == "/metrics" || exchange.path().starts_with("/debug/");
+  if (!origin.empty() || !tells_much || !HasBrowserHeader(exchange)) return std::string(origin);
+  const std::string host(exchange.host());
+  const std::string name = host.substr(0, host.find(':'));
+  const bool is_address =
+      name.starts_with('[') || name.find_first_not_of("0123456789.") == std::string::npos;
+  return is_address || name == "localhost" ? "" : "http://" + host;
+}
+
 }  // namespace
 
 bool IsFromLoopback(const net::ConnectionInfo& connection) {
@@ -25,7 +46,7 @@ bool IsFromLoopback(const net::ConnectionInfo& connection) {
 }
 
 bool IsFromForeignPage(const net::HttpExchange& exchange, const std::vector<std::string>& allowed) {
-  const std::string origin(exchange.header("Origin"));
+  const std::string origin = PageOriginOf(exchange);
   const net::ConnectionInfo& connection = exchange.connection();
   if (origin.empty() || !IsPlainLoopback(connection) || IsOwnOrigin(origin, connection))
     return false;
@@ -37,13 +58,7 @@ bool IsFromForeignPage(const net::HttpExchange& exchange, const std::vector<std:
 }
 
 bool IsFromLocalBrowser(const net::HttpExchange& exchange) {
-  // A page can change Accept-Language, but not remove it.
-  const auto is_a_browsers = [](const net::Header& header) {
-    return net::EqualsIgnoringCase(header.name, "Origin") ||
-           net::EqualsIgnoringCase(header.name, "Accept-Language");
-  };
-  return IsPlainLoopback(exchange.connection()) &&
-         std::ranges::any_of(exchange.headers(), is_a_browsers);
+  return IsPlainLoopback(exchange.connection()) && HasBrowserHeader(exchange);
 }
 
 }  // namespace api

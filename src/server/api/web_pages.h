@@ -11,7 +11,7 @@ namespace api {
 
 bool IsFromLoopback(const net::ConnectionInfo& connection);
 
-// Whether the request came over plain loopback, with an Origin that is neither this port's own nor
+// Whether the request came over plain loopback, from an origin that is neither this port's own nor
 // among `allowed`, where "*" stands for all.
 bool IsFromForeignPage(const net::HttpExchange& exchange, const std::vector<std::string>& allowed);
 

@@ -40,6 +40,19 @@ def test_a_foreign_origin_is_refused(new_member: Callable[..., Node]) -> None:
         assert status_of(port, "GET", "/v3/watch", {"Origin": own, **UPGRADE}) == 101
 
 
+def test_a_rebound_page_reads_no_metrics(new_member: Callable[..., Node]) -> None:
+    metrics_port = free_port()
+    node = new_member(args=[f"--listen-metrics-urls=http://127.0.0.1:{metrics_port}", "--cors=http://proxy.example:80"])
+    browser = {"Accept-Language": "en"}
+    for port, path in ((node.client_port, "/metrics"), (node.client_port, "/debug/vars"), (metrics_port, "/metrics")):
+        for name in ("rebound.example", "127.0.0.1.example", "localhost.example"):
+            assert status_of(port, "GET", path, {**browser, "Host": f"{name}:{port}"}) == 403
+        for host in (f"127.0.0.1:{port}", "[::1]:9", "localhost:9", "proxy.example"):
+            assert status_of(port, "GET", path, {**browser, "Host": host}) == 200
+        assert status_of(port, "GET", path, {"Host": "scraped.example"}) == 200
+    assert status_of(node.client_port, "GET", "/health", {**browser, "Host": "any.example"}) == 200
+
+
 def test_cors_lets_a_page_in(member: Node) -> None:
     for cors, others in (("https://page.example:443", 403), ("*", 200)):
         member.args = [f"--cors={cors}"]
