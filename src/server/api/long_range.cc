@@ -266,8 +266,18 @@ void AnswerLongRange(const Context& context, HelperPool& helpers, rpc::CallPtr c
 
 void AnswerPlannedRange(const Context& context, HelperPool& helpers, rpc::CallPtr call,
                         std::unique_ptr<mvcc::RangeCursor> cursor, mvcc::RangeCursor::Size size) {
-  std::make_shared<InOneMessage>(context, helpers, std::move(call), "")
-      ->StartPlanned(std::move(cursor), size);
+  net::Loop& loop = call->loop();
+  const bool local = call->local();
+  auto start = [&context, &helpers, size, caller = std::move(call),
+                planned = std::move(cursor)]() mutable {
+    if (caller->done()) return;
+    std::make_shared<InOneMessage>(context, helpers, std::move(caller), "")
+        ->StartPlanned(std::move(planned), size);
+  };
+  if (!local) return start();
+  // An HTTP/1.1 client gives up by closing, which the loop sees in the turn after the request's. A
+  // task that another task posts runs after that.
+  loop.Post([&loop, later = std::move(start)]() mutable { loop.Post(std::move(later)); });
 }
 
 void StreamRange(const Context& context, HelperPool& helpers, rpc::CallPtr call,

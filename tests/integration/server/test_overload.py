@@ -1,7 +1,9 @@
 """After a pause or a burst, a member serves what waits, and does no work for clients that have given up."""
 import concurrent.futures
+import json
 import re
 import socket
+from pathlib import Path
 
 import pytest
 from engram_testing import b64, wait_for
@@ -77,3 +79,21 @@ def test_little_is_built_of_a_large_page_that_its_client_does_not_take(member):
             received += client.recv(65536)
         waiting, = re.findall(r"^engram_network_waiting_output_bytes (\S+)", member.http("GET", "/metrics")[2].decode(), re.MULTILINE)
     assert float(waiting) < 2 << 20
+
+
+def test_large_pages_are_not_built_for_gateway_clients_that_have_gone(member):
+    def peak_mib():
+        return int(re.findall(r"VmHWM:\s+(\d+)", Path(f"/proc/{member.process.pid}/status").read_text())[0]) >> 10
+
+    fill(member, "small/", 480, "v" * 2000)
+    body = json.dumps({"key": b64("small/"), "range_end": b64("small0"), "limit": 500})
+    assert len(member.ok("/v3/kv/range", json.loads(body))["kvs"]) == 480
+    calls, before = started(member, "Range"), peak_mib()
+    member.pause()
+    for _ in range(100):
+        with socket.create_connection(("127.0.0.1", member.client_port), timeout=60) as client:
+            client.sendall(f"POST /v3/kv/range HTTP/1.1\r\nHost: localhost\r\nContent-Length: {len(body)}\r\n\r\n{body}".encode())
+    member.resume()
+    wait_for("the requests", lambda: started(member, "Range") == calls + 100)
+    member.ok("/v3/kv/range", json.loads(body))  # behind whatever is being built
+    assert peak_mib() - before < 25  # of about 100
