@@ -17,7 +17,7 @@ CONDITIONS = {
     "near_quota": Conditions(quota_used=0.75),
     "above_quota": Conditions(quota_used=1.2),
     "distant_peers": Conditions(peer_delay=0.02),
-    "distant_peers_with_leases": Conditions(peer_delay=0.035, leases=3000),
+    "distant_peers_with_leases": Conditions(peer_delay=0.035, leases=3000, watchers=1000),
     "slow_names": Conditions(names="slow"),
     "silent_names": Conditions(names="silent"),
     "missing_names": Conditions(names="missing"),

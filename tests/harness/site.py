@@ -19,6 +19,7 @@ from harness.lease_clients import LeaseClients
 from harness.offsite import Offsite
 from harness.programs import server_program
 from harness.traffic import CALL_FAILURES, Traffic, read_keys
+from harness.watchers import Watchers
 
 PASSWORD = "not-a-secret"
 RPO_LIMIT = 11  # seconds, under `critical`
@@ -37,6 +38,7 @@ class Conditions:
     quota_used: float = 0  # by the db file; above 1, nothing can be written
     peer_delay: float = 0
     leases: int = 0  # of 30 s, which clients keep alive
+    watchers: int = 0
     names: str = ""  # of the peers: "slow"; "shared", with a dead address; "missing" or "silent" while their members are down
     clock_skew: int = 0  # seconds, by which each member is ahead of the one before, and the keeper behind the first
     ssh_logins: tuple[float, ...] = ()  # seconds, on the first hosts
@@ -132,7 +134,7 @@ class Site(contextlib.ExitStack):
         self.disks = self.enter_context(contextlib.ExitStack())
         self.cluster = self.enter_context(Cluster(folder, proxied=True, node_type=Member))
         self.names = Names(self) if conditions.names else None
-        self.lease_clients = None
+        self.lease_clients = self.watchers = None
         self.syncs = Syncs(folder / "syncs", conditions.sync_ms)
         self.tls, self.auth, self.flags = rig.Tls(folder / "tls") if conditions.tls else None, False, ["--bcrypt-cost=4"]
         if self.tls:
@@ -174,6 +176,8 @@ class Site(contextlib.ExitStack):
         self.traffic.start().await_writes(10)
         if wanted.leases:
             self.lease_clients = self.enter_context(LeaseClients(self.cluster.nodes, wanted.leases, clients=100, ttl=30))
+        if wanted.watchers:
+            self.watchers = self.enter_context(Watchers(self.cluster.nodes, wanted.watchers))
         self.put_large(["/large/rewritten"] * 2 * wanted.history_mib)
         if wanted.quota_used:
             self.fill_quota()
@@ -255,6 +259,8 @@ class Site(contextlib.ExitStack):
             serving = time.monotonic()
             wait_for("a renewal of each lease", lambda: self.lease_clients.all_answered_since(serving))
             assert not self.lease_clients.expired, f"{len(self.lease_clients.expired)} leases have ended"
+        if self.watchers:
+            self.watchers.check(self.cluster.leader().client())
         protected = self.await_protected()
         for keeper in self.offsite.keepers:
             keeper.relay.cut()  # so that the bucket is no better than it was

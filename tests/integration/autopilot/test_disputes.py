@@ -93,7 +93,8 @@ def test_without_a_majority_both_serve_until_the_third_decides(cluster: Cluster,
     cluster.check_equal()
 
 
-@pytest.mark.parametrize("gates", ["InitialCorruptCheck=true,CompactHashCheck=true", pytest.param("", marks=pytest.mark.slow)])
+@pytest.mark.parametrize("gates", ["InitialCorruptCheck=true,CompactHashCheck=true",
+                                   *(pytest.param(gates, marks=pytest.mark.slow) for gates in ("CompactHashCheck=true,InitialCorruptCheck=true", ""))])
 def test_a_member_that_starts_in_a_dispute_votes_but_serves_no_clients(cluster: Cluster, gates: str) -> None:
     right, wrong, absent = fill(cluster.start_new(3, args=["--engram-autopilot=false"]))
     change_a_value(wrong)

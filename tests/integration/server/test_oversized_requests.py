@@ -43,9 +43,30 @@ def test_json(member: Node, chunked: bool) -> None:
             ("kv/txn", json_list("success", b'{"request_txn":' + json_list("compare", b"{}", 300) + b"}", 7 * MIB), 400),
             ("kv/txn", b'{"success":[{"request_txn":' * 200_000, 400),
             ("kv/put", b'{"unknown":' + b"[" * 7 * MIB, 400),
+            ("watch", b'{"create_request":' + json_list("filters", b"0", 60 * MIB) + b"}", 400),
+            ("lease/keepalive", b'{"unknown":' + b"[" * 60 * MIB, 400),
             ("cluster/member/add", json_list("peerURLs", b'""', 7 * MIB), 400)]:
         assert post(member, f"/v3/{path}", body, chunked) == status, body[:50]
         assert peak(member) - before < GROWTH_MAX, body[:50]
+    member.put("still", "serving")
+
+
+def test_a_head_and_a_websocket_message(member: Node) -> None:
+    before = peak(member)
+    upgrade = (b"GET /v3/watch HTTP/1.1\r\nHost: localhost\r\nConnection: Upgrade\r\nUpgrade: websocket\r\nSec-WebSocket-Version: 13\r\n"
+               b"Sec-WebSocket-Key: c2l4dGVlbiBieXRlcy4uLg==\r\n\r\n")
+    too_big = struct.pack(">H", 1009)
+    # Neither ever ends, so the refusal cannot have waited for that.
+    for request, start, refusal in ((b"", b"GET /version HTTP/1.1\r\nLong: " + b"x" * 2 * MIB, b"HTTP/1.1 431"),
+                                    (upgrade, struct.pack(">BBQI", 0x81, 0xFF, 1024 * MIB, 0), too_big)):
+        with socket.create_connection(("127.0.0.1", member.client_port), timeout=120) as connection, connection.makefile("rb") as incoming:
+            connection.sendall(request)
+            while request and incoming.readline().strip():
+                pass
+            with contextlib.suppress(BrokenPipeError, ConnectionResetError):
+                connection.sendall(start)
+            assert refusal in incoming.read1()
+    assert peak(member) - before < GROWTH_MAX
     member.put("still", "serving")
 
 
