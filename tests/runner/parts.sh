@@ -97,6 +97,7 @@ part_conformance() {
   step fetch-suites fetch etcd-tests
   check conformance-e2e tests/conformance/run --suite e2e --latency-tests skip --logs "$logs/e2e"
   check conformance-common tests/conformance/run --suite common --logs "$logs/common"
+  ETCD_ENGRAM_AUTOPILOT=true check conformance-autopilot tests/conformance/run --latency-tests skip --logs "$logs/autopilot"
   check conformance-latency tests/conformance/run --latency-tests only --logs "$logs/latency"
 }
 
