@@ -4,6 +4,7 @@
 #include <iterator>
 #include <utility>
 
+#include "absl/container/flat_hash_set.h"
 #include "member/errors.h"
 
 namespace member {
@@ -11,6 +12,9 @@ namespace {
 
 constexpr base::Duration kLeaseQueueTick = std::chrono::milliseconds(50);
 constexpr size_t kBatchesInFlightMax = 8;
+// Send looks at every request in flight. With so many, it runs only at this interval.
+constexpr size_t kManyInFlight = 128;
+constexpr base::Duration kSendInterval = std::chrono::milliseconds(5);
 
 }  // namespace
 
@@ -39,7 +43,9 @@ void LeaseQueue::FailAll() {
 }
 
 void LeaseQueue::SendSoon() {
-  if (!std::exchange(send_scheduled_, true)) parts_.executor.AtBatchEnd([this] { Send(); });
+  if (std::exchange(send_scheduled_, true)) return;
+  if (requests_.size() < kManyInFlight) return parts_.executor.AtBatchEnd([this] { Send(); });
+  parts_.executor.PostAt(parts_.options.clock->Monotonic() + kSendInterval, [this] { Send(); });
 }
 
 void LeaseQueue::Send() {
@@ -49,10 +55,24 @@ void LeaseQueue::Send() {
   if (leader.id != 0 && leader != leader_) FollowLeader(leader);
 
   const size_t requests_max = batch_size_ > 1 ? kBatchesInFlightMax : parts_.singles_max;
+  // Where a leader takes no batches, a repeated renewal waits for the one in flight. Otherwise the
+  // repeats would take the requests that other leases need.
+  absl::flat_hash_set<int64_t> in_flight;
+  if (batch_size_ < parts_.batch_max && !order_.empty()) {
+    in_flight.reserve(requests_.size());
+    for (const auto& [number, request] : requests_) {
+      for (const auto& [query, waiters] : request.queries) in_flight.insert(query.id);
+    }
+  }
+  std::vector<Query> repeats;
   while (leader.id != 0 && !order_.empty() && requests_.size() < requests_max) {
     Request request;
     std::vector<Query> queries;
     for (; !order_.empty() && queries.size() < batch_size_; order_.pop_front()) {
+      if (in_flight.contains(order_.front().id)) {
+        repeats.push_back(order_.front());
+        continue;
+      }
       Waiters waiters = std::move(unsent_.extract(order_.front()).mapped());
       Prune(waiters, now);
       if (waiters.empty()) continue;
@@ -69,6 +89,7 @@ void LeaseQueue::Send() {
       });
     });
   }
+  order_.insert(order_.begin(), repeats.begin(), repeats.end());
 
   if ((!order_.empty() || !requests_.empty()) && !std::exchange(tick_scheduled_, true))
     parts_.executor.PostAt(now + kLeaseQueueTick, [this] { Tick(); });

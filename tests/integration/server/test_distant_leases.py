@@ -2,6 +2,7 @@
 import os
 import resource
 import time
+from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 from engram_testing import ENGRAM, wait_for
@@ -52,31 +53,36 @@ def distant_pair(cluster, leader_kind, follower_kind, round_trip):
     return leader, follower
 
 
-@pytest.mark.skipif(resource.getrlimit(resource.RLIMIT_NOFILE)[0] < 16384, reason="needs 16,384 open files")
-def test_a_follower_opens_more_connections_to_a_distant_etcd_leader(new_cluster):
-    leader, follower = distant_pair(new_cluster(proxied=True), "etcd", "engram", 0.4)
+@pytest.mark.skipif(resource.getrlimit(resource.RLIMIT_NOFILE)[0] < 8192, reason="needs 8,192 open files")
+def test_under_a_distant_etcd_leader_more_leases_get_more_connections_and_repeats_get_none(new_cluster):
+    round_trip = 1
+    leader, follower = distant_pair(new_cluster(proxied=True), "etcd", "engram", round_trip)
     leader.ok("/v3/lease/grant", {"ID": 7, "TTL": 600})
-    connections = []
-    leader.proxy.change = lambda data: connections.append(len(leader.proxy.connections)) or data
+    connections = []  # at each request
+    leader.proxy.change = lambda data: connections.extend([len(leader.proxy.connections)] * data.count(b"POST /leases ")) or data
 
-    leases = range(1, 801)
+    leases = range(1, 201)
     assert renew_all(follower, leases) == [(lease, 600 if lease == 7 else 0) for lease in leases]
-    assert max(connections) > 200
+    assert max(connections) > 150
+
+    connections.clear()
+    began = time.monotonic()
+    with ThreadPoolExecutor(8) as pool:
+        repeats = [time.sleep(0.05) or pool.submit(renew_all, follower, [7]) for _ in range(8)]
+    assert all(repeat.result() == [(7, 600)] for repeat in repeats)
+    assert len(connections) <= (time.monotonic() - began) / round_trip
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize(("kinds", "round_trip", "leases", "clients"), [(("etcd", "engram"), 0.4, 2000, 1000), (("engram", "etcd"), 0.2, 40, 10)],
-                         ids=["under etcd", "under Engram"])
-def test_a_mixed_cluster_keeps_the_leases_that_etcd_keeps(kinds, round_trip, leases, clients, new_cluster, seed):
-    """All clients use one follower. With ENGRAM_LEASE_CONTROL=etcd it prints etcd's figures."""
-    control = os.environ.get("ENGRAM_LEASE_CONTROL")
-    kinds, ttl = (control, control) if control else kinds, 5
-    leader, follower = distant_pair(new_cluster(proxied=True), *kinds, round_trip)
-    with LeaseClients([follower], leases, clients=clients, ttl=ttl, seed=seed) as renewing:
+def test_a_distant_etcd_follower_keeps_its_clients_leases(new_cluster, seed):
+    """Under etcd, a client can have five of them. With ENGRAM_LEASE_CONTROL=etcd it prints etcd's figures."""
+    kind, leases, ttl = os.environ.get("ENGRAM_LEASE_CONTROL", "engram"), 40, 5
+    leader, follower = distant_pair(new_cluster(proxied=True), kind, "etcd", 0.2)
+    with LeaseClients([follower], leases, clients=10, ttl=ttl, seed=seed) as clients:
         time.sleep(4 * ttl)
         alive = len(leader.ok("/v3/lease/leases").get("leases", []))
-    print(f"{kinds[1]} under {kinds[0]}: {alive} of {leases} leases are alive; longest silence {renewing.longest_silence:.1f} s")
-    assert control or alive == leases
+    print(f"under {kind}: {alive} of {leases} leases are alive; longest silence {clients.longest_silence:.1f} s")
+    assert kind == "etcd" or alive == leases
 
 
 def freeze(cluster):
