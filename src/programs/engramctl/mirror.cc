@@ -3,7 +3,7 @@
 #include <fmt/format.h>
 
 #include <algorithm>
-#include <iterator>
+#include <memory>
 #include <utility>
 
 #include "base/status.h"
@@ -17,9 +17,6 @@ namespace engramctl {
 namespace {
 
 constexpr int64_t kPageKeys = 1000;
-// A server takes requests of 1.5 MiB unless told otherwise; some room is left for what is around
-// the operations.
-constexpr size_t kTxnBytesMax = (3 << 19) - 4096;
 constexpr size_t kOpOverheadBytes = 8;
 constexpr std::string_view kPositionName("\0engram-mirror/", 15);
 
@@ -27,32 +24,31 @@ bool IsPositionKey(std::string_view key) {
   return key.substr(0, kPositionName.size()) == kPositionName;
 }
 
-// Calls `page` for each page of the keys under `prefix` as of one revision; returns that revision
-// and the cluster's id.
-struct Scanned {
-  int64_t revision = 0;
-  uint64_t cluster_id = 0;
-};
+bool HasTooManyOperations(const absl::Status& status) {
+  return base::Message(status) == "etcdserver: too many operations in txn request";
+}
+
+// For the server, or for gRPC on either side.
+bool IsTooLarge(const absl::Status& status) {
+  return base::Message(status) == "etcdserver: request is too large" ||
+         (absl::IsResourceExhausted(status) && !base::Message(status).starts_with("etcdserver: "));
+}
+
+// Calls `page` for each page of the keys under `prefix` as of one revision, which it returns.
 template <typename Page>
-absl::StatusOr<Scanned> Scan(client::Client& client, std::string_view prefix, int64_t revision,
-                             bool keys_only, const Page& page) {
+absl::StatusOr<int64_t> Scan(client::Client& client, std::string_view prefix, int64_t revision,
+                             const Page& page) {
   const KeyRange range = PrefixRange(prefix);
   pb::RangeRequest request;
   request.set_key(range.key);
   request.set_range_end(range.end);
   request.set_limit(kPageKeys);
-  request.set_keys_only(keys_only);
   request.set_revision(revision);
-  Scanned scanned{.revision = revision, .cluster_id = 0};
   for (;;) {
     ASSIGN_OR_RETURN(const pb::RangeResponse response, client.Call(client::kRange, request));
-    scanned.cluster_id = response.header().cluster_id();
-    if (scanned.revision == 0) {
-      scanned.revision = response.header().revision();
-      request.set_revision(scanned.revision);
-    }
+    if (request.revision() == 0) request.set_revision(response.header().revision());
     RETURN_IF_ERROR(page(response));
-    if (!response.more() || response.kvs_size() == 0) return scanned;
+    if (!response.more() || response.kvs_size() == 0) return request.revision();
     request.set_key(response.kvs(response.kvs_size() - 1).key() + '\0');
   }
 }
@@ -83,96 +79,138 @@ absl::StatusOr<MirrorPosition> Mirror::ReadPosition() {
   return position;
 }
 
+void Mirror::WorkWithoutPosition() {
+  keeps_position_ = false;
+  warn_(
+      "the destination does not permit to keep the mirror's position; a restart will copy "
+      "everything again");
+}
+
 absl::Status Mirror::Run(const std::function<void(std::string_view)>& warn) {
-  int64_t revision = options_.start_revision - 1;
-  if (options_.start_revision <= 0) {
-    absl::StatusOr<MirrorPosition> read = ReadPosition();
-    if (read.status().code() == absl::StatusCode::kPermissionDenied) {
-      keeps_position_ = false;
-      warn(
-          "the destination does not permit to keep the mirror's position; a restart will copy "
-          "everything again");
-      read = MirrorPosition();
+  warn_ = warn;
+  if (options_.start_revision > 0) {
+    revision_ = options_.start_revision - 1;
+  } else {
+    const absl::StatusOr<MirrorPosition> position = ReadPosition();
+    if (absl::IsPermissionDenied(position.status())) {
+      WorkWithoutPosition();
+    } else if (!position.ok()) {
+      return position.status();
+    } else if (position->prefix == options_.prefix) {
+      cluster_id_ = position->cluster_id;
+      revision_ = position->revision;
+      written_ = position->written;
     }
-    ASSIGN_OR_RETURN(const MirrorPosition position, std::move(read));
-    pb::RangeRequest probe;
-    probe.set_key("\0", 1);
-    probe.set_count_only(true);
-    ASSIGN_OR_RETURN(const pb::RangeResponse source, source_.Call(client::kRange, probe));
-    cluster_id_ = source.header().cluster_id();
-    const bool known = position.revision > 0;
-    const bool same = position.cluster_id == cluster_id_ && position.prefix == options_.prefix &&
-                      position.revision <= source.header().revision();
-    if (known && same) {
-      revision = position.revision;
-      written_ = position.written;
-    } else {
-      ASSIGN_OR_RETURN(revision, CopyAll());
-      RETURN_IF_ERROR(Commit({}, revision));
-    }
+    RETURN_IF_ERROR(Align());
   }
   for (;;) {
-    bool compacted = false;
-    RETURN_IF_ERROR(Follow(revision + 1, &compacted));
-    if (!compacted) return absl::InternalError("the watch of the source has ended");
-    ASSIGN_OR_RETURN(revision, CopyAll());
-    ASSIGN_OR_RETURN(const int64_t kept, DeleteSurplus(revision));
-    RETURN_IF_ERROR(Commit({}, revision));
-    if (kept == 0) continue;
-    warn(fmt::format(
-        "the source has compacted changes that were not mirrored yet. The destination keeps {} "
-        "keys that the source lacks, because the mirror has no record of writing them",
-        kept));
+    RETURN_IF_ERROR(Follow());
+    RETURN_IF_ERROR(Align());
   }
 }
 
-absl::StatusOr<int64_t> Mirror::CopyAll() {
-  ASSIGN_OR_RETURN(const Scanned scanned,
-                   Scan(source_, options_.prefix, 0, false, [this](const pb::RangeResponse& page) {
-                     std::vector<pb::RequestOp> ops;
-                     for (const mvccpb::KeyValue& kv : page.kvs()) {
-                       if (IsPositionKey(kv.key())) continue;
-                       pb::PutRequest& put = *ops.emplace_back().mutable_request_put();
-                       put.set_key(DestinationKey(kv.key()));
-                       put.set_value(kv.value());
-                     }
-                     return Commit(std::move(ops), 0);
-                   }));
-  cluster_id_ = scanned.cluster_id;
-  return scanned.revision;
+absl::Status Mirror::Align() {
+  constexpr std::string_view kOtherHistory =
+      "the destination is not what the mirror had made of this source, which may have been "
+      "restored or replaced. The mirror has copied the source again, and deleted nothing";
+  pb::RangeRequest probe;
+  probe.set_key(PrefixRange(options_.prefix).key);
+  probe.set_count_only(true);
+  ASSIGN_OR_RETURN(const pb::RangeResponse source, source_.Call(client::kRange, probe));
+  const bool is_other = revision_ > 0 && (cluster_id_ != source.header().cluster_id() ||
+                                          revision_ > source.header().revision());
+  cluster_id_ = source.header().cluster_id();
+  if (is_other) {
+    revision_ = 0;
+    written_ = {};
+  }
+
+  const int64_t last_own = written_.runs.empty() ? 0 : written_.runs.back().last;
+  std::optional<HeldKeys> held;
+  absl::StatusOr<Comparison> found;
+  for (bool again = true; again;) {
+    if (revision_ > 0) {
+      ASSIGN_OR_RETURN(held, ReadDestination());
+    }
+    HeldKeys none;
+    found = Copy(compacted_ ? 0 : revision_, held.has_value() ? &*held : &none);
+    again = absl::IsOutOfRange(found.status()) && !std::exchange(compacted_, true);
+  }
+  RETURN_IF_ERROR(found.status());
+
+  const bool missed_changes = std::exchange(compacted_, false);
+  const bool may_delete = missed_changes && found->confirmed && !found->contradicted;
+  bool doubtful = held.has_value() && found->contradicted;
+  int64_t kept = 0;
+  for (const auto& [key, surplus] : std::move(held).value_or(HeldKeys())) {
+    if (surplus.own && may_delete) {
+      RETURN_IF_ERROR(DeleteUnlessChanged(key, surplus.mod_revision));
+      continue;
+    }
+    ++kept;
+    doubtful |= surplus.own;
+  }
+  // What it wrote before may be the only copy of another history.
+  if (doubtful) {
+    std::erase_if(written_.runs,
+                  [last_own](OwnRevisions::Run run) { return run.last <= last_own; });
+    for (OwnRevisions::Run& run : written_.runs) run.first = std::max(run.first, last_own + 1);
+  }
+  RETURN_IF_ERROR(Commit({}, found->revision));
+
+  if (missed_changes && kept > 0) {
+    warn_(fmt::format(
+        "the source has compacted changes that were not mirrored yet. The destination keeps {} "
+        "keys that the source lacks, because the mirror cannot tell that they came from there",
+        kept));
+  } else if (is_other || doubtful) {
+    warn_(kOtherHistory);
+  }
+  return absl::OkStatus();
 }
 
-// Walks both sides in key order.
-absl::StatusOr<int64_t> Mirror::DeleteSurplus(int64_t revision) {
-  std::vector<std::string> wanted;
-  RETURN_IF_ERROR(
-      Scan(source_, options_.prefix, revision, true, [&](const pb::RangeResponse& page) {
+absl::StatusOr<std::optional<Mirror::HeldKeys>> Mirror::ReadDestination() {
+  HeldKeys held;
+  const absl::Status read =
+      Scan(destination_, options_.destination_prefix, 0, [&](const pb::RangeResponse& page) {
         for (const mvccpb::KeyValue& kv : page.kvs()) {
           if (IsPositionKey(kv.key())) continue;
-          wanted.push_back(DestinationKey(kv.key()));
+          held[kv.key()] = {.value_hash = std::hash<std::string>()(kv.value()),
+                            .mod_revision = kv.mod_revision(),
+                            .own = written_.Has(kv.mod_revision())};
         }
         return absl::OkStatus();
-      }).status());
-  std::vector<std::pair<std::string, int64_t>> own;
-  int64_t kept = 0;
-  size_t next = 0;
-  RETURN_IF_ERROR(
-      Scan(destination_, options_.destination_prefix, 0, true, [&](const pb::RangeResponse& page) {
-        for (const mvccpb::KeyValue& kv : page.kvs()) {
-          while (next < wanted.size() && wanted[next] < kv.key()) ++next;
-          if (next < wanted.size() && wanted[next] == kv.key()) continue;
-          if (IsPositionKey(kv.key())) continue;
-          if (written_.Has(kv.mod_revision())) {
-            own.emplace_back(kv.key(), kv.mod_revision());
-          } else {
-            ++kept;
-          }
-        }
-        return absl::OkStatus();
-      }).status());
-  for (const auto& [key, mod_revision] : own)
-    RETURN_IF_ERROR(DeleteUnlessChanged(key, mod_revision));
-  return kept;
+      }).status();
+  if (absl::IsPermissionDenied(read)) return std::optional<HeldKeys>();
+  RETURN_IF_ERROR(read);
+  return std::optional(std::move(held));
+}
+
+absl::StatusOr<Mirror::Comparison> Mirror::Copy(int64_t revision, HeldKeys* held) {
+  Comparison found;
+  const auto copy_page = [&](const pb::RangeResponse& page) {
+    std::vector<pb::RequestOp> ops;
+    for (const mvccpb::KeyValue& kv : page.kvs()) {
+      if (IsPositionKey(kv.key())) continue;
+      std::string key = DestinationKey(kv.key());
+      const HeldKeys::node_type there = held->extract(key);
+      const bool equal =
+          !there.empty() && there.mapped().value_hash == std::hash<std::string>()(kv.value());
+      if (there.empty()) {
+        found.contradicted |= kv.create_revision() <= revision_;
+      } else if (kv.mod_revision() <= revision_) {
+        found.confirmed |= equal;
+        found.contradicted |= !equal && there.mapped().own;
+      }
+      if (equal) continue;
+      pb::PutRequest& put = *ops.emplace_back().mutable_request_put();
+      put.set_key(std::move(key));
+      put.set_value(kv.value());
+    }
+    return Commit(std::move(ops), 0);
+  };
+  ASSIGN_OR_RETURN(found.revision, Scan(source_, options_.prefix, revision, copy_page));
+  return found;
 }
 
 absl::Status Mirror::DeleteUnlessChanged(const std::string& key, int64_t mod_revision) {
@@ -187,20 +225,26 @@ absl::Status Mirror::DeleteUnlessChanged(const std::string& key, int64_t mod_rev
   return absl::OkStatus();
 }
 
-absl::Status Mirror::Follow(int64_t from_revision, bool* compacted) {
+absl::Status Mirror::Follow() {
   const KeyRange range = PrefixRange(options_.prefix);
-  const auto watcher = client::Watcher::Create(source_, /*require_leader=*/true);
-  watcher->Add({.key = range.key, .range_end = range.end, .start_revision = from_revision});
+  bool interrupted = false;
+  std::unique_ptr<client::Watcher> watcher;
+  watcher = client::Watcher::Create(source_, /*require_leader=*/true, [&](const absl::Status&) {
+    // The source may come back with another history. Only a whole copy can be compared with it.
+    interrupted = keeps_position_ && options_.start_revision <= 0;
+    if (interrupted) watcher->Stop();
+  });
+  watcher->Add({.key = range.key, .range_end = range.end, .start_revision = revision_ + 1});
   for (;;) {
     pb::WatchResponse response;
     int watch = 0;
-    RETURN_IF_ERROR(watcher->Next(&response, &watch));
+    const absl::Status next = watcher->Next(&response, &watch);
+    if (interrupted) return absl::OkStatus();
+    RETURN_IF_ERROR(next);
     cluster_id_ =
         response.header().cluster_id() == 0 ? cluster_id_ : response.header().cluster_id();
-    if (response.compact_revision() != 0) {
-      *compacted = true;
-      return absl::OkStatus();
-    }
+    compacted_ = response.compact_revision() != 0;
+    if (compacted_) return absl::OkStatus();
     if (response.canceled()) return absl::InternalError(response.cancel_reason());
     RETURN_IF_ERROR(Apply(response));
   }
@@ -229,7 +273,8 @@ absl::Status Mirror::Apply(const pb::WatchResponse& response) {
 
 absl::Status Mirror::Commit(std::vector<pb::RequestOp> ops, int64_t revision) {
   const auto changes = static_cast<int64_t>(ops.size());
-  if (revision != 0 && keeps_position_) {
+  bool has_position = revision != 0 && keeps_position_;  // as the last operation
+  if (has_position) {
     pb::PutRequest& put = *ops.emplace_back().mutable_request_put();
     put.set_key(PositionKey());
     put.set_value(FormatPosition({.cluster_id = cluster_id_,
@@ -237,22 +282,40 @@ absl::Status Mirror::Commit(std::vector<pb::RequestOp> ops, int64_t revision) {
                                   .prefix = options_.prefix,
                                   .written = written_}));
   }
-  for (auto op = ops.begin(); op != ops.end();) {
+  for (size_t sent = 0; sent < ops.size();) {
     pb::TxnRequest request;
-    uint64_t count = 0;
+    size_t end = sent;
     size_t bytes = 0;
     do {  // one operation always goes, whatever the limits
-      bytes += op->ByteSizeLong() + kOpOverheadBytes;
-      if (count > 0 && bytes > kTxnBytesMax) break;
-      *request.add_success() = std::move(*op);
-      ++op;
-    } while (++count < options_.txn_ops_max && op != ops.end());
-    ASSIGN_OR_RETURN(const pb::TxnResponse response, destination_.Call(client::kTxn, request));
+      const size_t more = ops[end].ByteSizeLong() + kOpOverheadBytes;
+      if (end > sent && bytes + more > options_.txn_bytes_max) break;
+      bytes += more;
+      *request.add_success() = ops[end];
+    } while (++end < ops.size() && end - sent < options_.txn_ops_max);
+
+    const absl::StatusOr<pb::TxnResponse> response = destination_.Call(client::kTxn, request);
+    if (has_position && end == ops.size() && absl::IsPermissionDenied(response.status())) {
+      WorkWithoutPosition();
+      has_position = false;
+      ops.pop_back();
+      continue;
+    }
+    if (end - sent > 1 && HasTooManyOperations(response.status())) {
+      options_.txn_ops_max = (end - sent) / 2;
+      continue;
+    }
+    if (end - sent > 1 && IsTooLarge(response.status())) {
+      options_.txn_bytes_max = bytes / 2;
+      continue;
+    }
+    RETURN_IF_ERROR(response.status());
+    sent = end;
     // Without a put, it may have changed nothing, and the revision is then somebody else's.
     if (std::ranges::any_of(request.success(), &pb::RequestOp::has_request_put))
-      written_.Add(response.header().cluster_id(), response.header().revision());
+      written_.Add(response->header().cluster_id(), response->header().revision());
   }
   mirrored_ += changes;
+  if (revision != 0) revision_ = revision;
   return absl::OkStatus();
 }
 
