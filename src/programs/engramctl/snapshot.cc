@@ -60,10 +60,11 @@ bool IsStandardOutput(const std::string& path) {
          named.st_dev == output.st_dev && named.st_ino == output.st_ino;
 }
 
-// A rename would put a file in the place of a pipe, a device or the link /dev/stdout.
+// A rename would put a file in the place of a pipe, a device or the link to a descriptor.
 bool IsWrittenInPlace(const std::string& path) {
   std::error_code missing;
-  return std::filesystem::is_other(path, missing) ||
+  return std::filesystem::is_other(path, missing) || path.starts_with("/dev/fd/") ||
+         path.starts_with("/proc/self/fd/") || path == "/dev/stderr" ||
          (std::filesystem::is_symlink(path, missing) && IsStandardOutput(path));
 }
 

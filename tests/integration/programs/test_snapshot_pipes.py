@@ -35,3 +35,11 @@ def test_standard_output_gets_nothing_but_the_snapshot(member: Node, tmp_path: P
     link = tmp_path / "stdout"
     link.symlink_to("/proc/self/fd/1")  # as /dev/stdout, which a failure must not replace
     assert is_whole(save(member, link)) and link.is_symlink()
+
+
+def test_a_file_is_written_through_its_descriptor(member: Node, tmp_path: Path) -> None:
+    member.put("k", "precious")
+    with (tmp_path / "copy").open("wb") as copy:
+        command = [f"{BIN}/engramctl", f"--endpoints={member.endpoint}", "snapshot", "save", f"/dev/fd/{copy.fileno()}"]
+        subprocess.run(command, pass_fds=[copy.fileno()], check=True, timeout=120)
+    assert is_whole((tmp_path / "copy").read_bytes())
