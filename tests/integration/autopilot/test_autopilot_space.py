@@ -344,6 +344,7 @@ def test_kubernetes_leases_are_admitted_when_growth_is_refused(new_member: NewMe
 def test_the_only_application_may_fill_the_quota(new_member: NewMember) -> None:
     node = new_member(args=AUTOPILOT + QUICK)
     node.put("app/kv/timestamp", "v")
+    node.put("\0engram-mirror/app/", "the position of a mirror that writes these keys")
     fill(node, numbered("app/meta/{}"))
     assert alarms(node) and not node.says("refusing growth")
 

@@ -50,10 +50,14 @@ std::string_view WriterOf(std::string_view prefix) {
   return IsCatchAll(parent) ? prefix : parent;
 }
 
+// make-mirror writes its position with the keys that it copies.
+constexpr std::string_view kMirrorPositions("\0engram-mirror/", 15);
+
 // Since the start of this member, or the last compaction.
 bool HasOtherWriter(std::string_view prefix, std::span<const mvcc::PrefixUsage> rows) {
   return std::ranges::any_of(rows, [writer = WriterOf(prefix)](const mvcc::PrefixUsage& row) {
-    return row.counts.writes + row.counts.uncompacted_writes > 0 && WriterOf(row.prefix) != writer;
+    return row.counts.writes + row.counts.uncompacted_writes > 0 &&
+           WriterOf(row.prefix) != writer && !row.prefix.starts_with(kMirrorPositions);
   });
 }
 
