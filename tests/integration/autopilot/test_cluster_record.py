@@ -102,6 +102,13 @@ def test_a_record_that_cannot_be_written_is_only_an_alert(member: Node, tmp_path
     assert member.start(wait=False).process.wait(60) == 1 and member.says("outside the data directory")
 
 
+def test_a_directory_is_reported_and_not_taken_for_a_record(cluster: Cluster) -> None:
+    node, record = recorded(cluster, "m1")
+    record.mkdir()
+    cluster.start_new()
+    assert b"engram_cluster_record_failing 1" in node.http("GET", "/metrics")[2] and node.says("it is a directory")
+
+
 def test_an_empty_file_becomes_the_record_but_a_pipe_does_not(cluster: Cluster) -> None:
     node, record = recorded(cluster, "m1")
     record.touch()

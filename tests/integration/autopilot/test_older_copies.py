@@ -124,3 +124,25 @@ def test_a_member_with_peers_replaces_itself_and_elects_no_leader_that_lacks_a_w
     await_replacement(cluster, victim, old_id)
     assert victim.restart().get("kept")["count"] == "1"
     cluster.check_equal()
+
+
+def test_members_that_were_all_put_back_name_the_files_to_delete(cluster: Cluster, tmp_path: Path) -> None:
+    records = dict(recorded(cluster, name) for name in ("m1", "m2", "m3"))
+    cluster.start_new()
+    copies = {node: copy_files(node, tmp_path / f"older-{node.name}") for node in records}
+    cluster.leader().put("later", "v")
+    cluster.check_equal()
+    for node, record in records.items():
+        await_position(node, Path(f"{record}.position"))
+    cluster.kill_all()
+    for node, older in copies.items():
+        put_back(node, older)
+        node.start(wait=False)
+    for node in records:
+        await_line(node, "delete the .position file beside each cluster record")
+
+    cluster.kill_all()
+    for node, record in records.items():
+        Path(f"{record}.position").unlink()
+        node.start(wait=False)
+    assert all("count" not in node.await_ready().get("later") for node in records)

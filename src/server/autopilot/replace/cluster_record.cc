@@ -79,6 +79,10 @@ absl::Status WriteClusterRecord(const member::MemberOptions& options, const Clus
 
 std::optional<std::set<std::string>> RecordedPeers(const member::MemberOptions& options) {
   if (options.cluster_record.empty() || options.join_existing) return std::nullopt;
+  // No record was ever written there, and nobody must be told to delete it. Writing reports it.
+  if (const auto info = options.files->Stat(options.cluster_record);
+      info.ok() && info->is_directory)
+    return std::nullopt;
   const absl::StatusOr<std::string> text = ReadRecordFile(options);
   if (absl::IsNotFound(text.status())) return std::nullopt;
   const std::optional<ClusterRecord> record = DecodeClusterRecord(text.value_or(""));

@@ -154,7 +154,12 @@ std::optional<Decision> CheckPeers(const Self& self, const Observation& seen) {
   if (seen.views.empty()) {
     if (seen.listened && !seen.knows_peers)
       return Because(Step::kGiveUp, "it knows of no other member, and none has called it");
-    return Because(Step::kWait, "no other member responds. Start them, or check the network");
+    return Because(Step::kWait, "no other member responds. Start them, or check the network{}",
+                   self.data.cause == Cause::kLostLog
+                       ? ". If they wait like this one, restore a backup. If all were put back "
+                         "from older copies on purpose, delete the .position file beside each "
+                         "cluster record, and restart them"
+                       : "");
   }
   const auto lists_self = [&](const PeerView& view) { return self.FindIn(view.cluster); };
   if (!IsBetweenIds(self.journal.pending(), seen.now) && seen.calls.empty() && history &&
