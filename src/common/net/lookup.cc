@@ -24,6 +24,8 @@ constexpr int kThreadsPerNameMax = 4;
 // The name of a new pod appears at any moment.
 constexpr base::Duration kMissingLifetime = std::chrono::milliseconds(200);
 constexpr base::Duration kResultLifetime = std::chrono::milliseconds(500);
+// Addresses last twice as long as their lookup took, or each step of a start would wait again.
+constexpr base::Duration kSlowResultLifetimeMax = std::chrono::seconds(5);
 constexpr base::Duration kPatienceWithKnownAddresses = std::chrono::milliseconds(300);
 constexpr base::Duration kCancelPollInterval = std::chrono::milliseconds(10);
 constexpr size_t kIdleNamesMax = 1024;
@@ -108,8 +110,11 @@ class Resolver {
     if (addresses.ok()) name.known = *addresses;
     if (is_missing) name.known.clear();
     if (!std::exchange(name.pending, false)) return;
-    name.fresh_until =
-        base::SystemClock().Monotonic() + (is_missing ? kMissingLifetime : kResultLifetime);
+    const base::Duration now = base::SystemClock().Monotonic();
+    base::Duration lifetime = is_missing ? kMissingLifetime : kResultLifetime;
+    if (addresses.ok())
+      lifetime = std::clamp(2 * (now - name.lookup.begun), lifetime, kSlowResultLifetimeMax);
+    name.fresh_until = now + lifetime;
     name.promise.set_value(std::move(addresses));
   }
 

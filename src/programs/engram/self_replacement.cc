@@ -14,6 +14,7 @@
 #include "base/status.h"
 #include "member/fault.h"
 #include "member/lost_log.h"
+#include "net/lookup.h"
 #include "peer_options.h"
 #include "replace/remote.h"
 #include "space/report.h"
@@ -55,6 +56,11 @@ absl::Status RemovedAtStart() {
 SelfReplacement::SelfReplacement(const Config& config, const net::Interrupt& interrupt)
     : interrupt_(interrupt),
       others_(replace::NewRemote(RemoteOptionsOf(config), callers_, interrupt)) {
+  // An empty member asks its own URLs too, once the peers have named them. A slow resolver must not
+  // cost that start a second wait.
+  for (const base::Url& url : config.initial_advertise_peer_urls) {
+    if (!url.is_unix()) net::LookUp(url.host);
+  }
   const auto is_wildcard = [](const base::Url& url) {
     return url.host == "0.0.0.0" || url.host == "::";
   };

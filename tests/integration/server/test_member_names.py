@@ -52,8 +52,8 @@ def impose(resolver, condition, gone):
         del resolver.hosts[gone.host]
     elif condition == "silent":
         resolver.silent.add(gone.host)
-    elif condition == "slow":
-        resolver.delay = 0.8
+    elif condition in ("slow", "slower"):
+        resolver.delay = 0.8 if condition == "slow" else 1.8
     elif condition == "shared":  # each name also leads to an address that all share, and that refuses
         resolver.hosts.update({name: f"127.0.0.9 {address}" for name, address in resolver.hosts.items()})
 
@@ -205,7 +205,7 @@ def compare_starts(resolver, condition, etcd):
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("condition", ["plain", "missing", "silent", "slow", "shared", "frozen"])
+@pytest.mark.parametrize("condition", ["plain", "missing", "silent", "slow", "slower", "shared", "frozen"])
 def test_members_found_restart_and_join_wherever_etcd_does(condition):
     """With -s it prints the times. "frozen" has plain names, and a member that is paused after the founding."""
     private_dns.run(compare_starts, condition, server_program("etcd"))
