@@ -21,7 +21,7 @@
 namespace undelete {
 namespace {
 
-// Their members are independent, so the first one is added like any other.
+// Their members are independent, so one comes back even if a later change removed the last other.
 constexpr std::string_view kFreeMaps[] = {"labels",       "annotations", "data",     "binaryData",
                                           "nodeSelector", "resources",   "requests", "limits"};
 constexpr std::string_view kAnnotationsPath = ".metadata.annotations.";
@@ -70,7 +70,7 @@ class Unmaker {
   explicit Unmaker(Unmade* result) : result_(result) {}
 
   // `path` has a leading dot.
-  Json Field(const std::string& path, const FieldVersions& field) {
+  Json Field(const std::string& path, const FieldVersions& field, bool is_item = false) {
     const auto& [before, after, current] = field;
     if (before == after || IsLeftAlone(path)) return current;
     const bool is_free = std::ranges::count(kFreeMaps, path.substr(path.rfind('.') + 1)) > 0;
@@ -83,6 +83,11 @@ class Unmaker {
       return before;
     }
     if (std::optional<Json> list = NamedList(path, field)) return *std::move(list);
+    // The change added or removed a map, and a later one wrote into it. An item keeps its name.
+    if (!is_item && current.is_object() &&
+        (before.is_null() ? after.is_object() : before.is_object() && after.is_null())) {
+      return Map(path, field);
+    }
     // Every `kubectl apply` rewrites it.
     if (path.ends_with("/last-applied-configuration")) return current;
     result_->touched.push_back(path.substr(std::min<size_t>(1, path.size())));
@@ -135,9 +140,10 @@ class Unmaker {
     const Json items = ItemsByName(list.current);
     Json merged;
     for (const std::string& name : *order) {
-      Json item = Field(fmt::format("{}[{}]", path, name),
-                        {MemberOrNull(old_items, name), MemberOrNull(new_items, name),
-                         MemberOrNull(items, name)});
+      Json item = Field(
+          fmt::format("{}[{}]", path, name),
+          {MemberOrNull(old_items, name), MemberOrNull(new_items, name), MemberOrNull(items, name)},
+          /*is_item=*/true);
       if (!item.is_null()) merged.push_back(std::move(item));
     }
     return merged.is_null() && list.before.is_array() && list.current.is_array() ? Json::array()

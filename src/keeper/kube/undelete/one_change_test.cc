@@ -36,6 +36,23 @@ TEST(UnmakeChange, ItemsGoByTheirNamesAndComeBackToTheirPlaces) {
   EXPECT_THAT(unmade.touched, ElementsAre());
 }
 
+TEST(UnmakeChange, ALaterSiblingInAMapThatTheChangeAddedOrRemovedIsNoConflict) {
+  const auto unmade = [](const char* before, const char* after, const char* current) {
+    const Unmade result = UnmakeTexts(before, after, current);
+    EXPECT_THAT(result.touched, ElementsAre()) << current;
+    EXPECT_FALSE(result.done) << current;
+    return result.object.dump();
+  };
+  EXPECT_EQ(unmade("{}", R"({"m": {"x": 1}})", R"({"m": {"x": 1, "y": 1}})"), R"({"m":{"y":1}})");
+  EXPECT_EQ(unmade("{}", R"({"m": {"n": {"x": 1}, "e": {}}})",
+                   R"({"m": {"n": {"x": 1, "y": 1}, "e": {}}})"),
+            R"({"m":{"n":{"y":1}}})");
+  EXPECT_EQ(unmade("{}", R"({"m": {"l": [{"name": "a"}]}})",
+                   R"({"m": {"l": [{"name": "a"}, {"name": "b"}]}})"),
+            R"({"m":{"l":[{"name":"b"}]}})");
+  EXPECT_EQ(unmade(R"({"m": {"x": 1}})", "{}", R"({"m": {"y": 1}})"), R"({"m":{"x":1,"y":1}})");
+}
+
 TEST(UnmakeChange, NamesWhatALaterChangeTouched) {
   const auto touched = [](const char* before, const char* after, const char* current) {
     const Unmade unmade = UnmakeTexts(before, after, current);
@@ -48,7 +65,9 @@ TEST(UnmakeChange, NamesWhatALaterChangeTouched) {
               ElementsAre("a"));
   EXPECT_THAT(touched(R"({"args": [1]})", R"({"args": [1, 2]})", R"({"args": [1, 2, 3]})"),
               ElementsAre("args"));
-  EXPECT_THAT(touched("{}", R"({"probe": {"x": 1}})", R"({"probe": {"x": 1, "y": 1}})"),
+  EXPECT_THAT(touched("{}", R"({"probe": {"x": 1}})", R"({"probe": {"x": 2, "y": 1}})"),
+              ElementsAre("probe.x"));
+  EXPECT_THAT(touched(R"({"probe": {"x": 1, "y": 1}})", R"({"probe": {"y": 1}})", "{}"),
               ElementsAre("probe"));
   EXPECT_THAT(touched("{}", R"({"l": [{"name": "a"}]})", R"({"l": [{"name": "a", "v": 1}]})"),
               ElementsAre("l[a]"));
