@@ -36,15 +36,16 @@ std::string ChangeLine(std::string_view time, std::string_view change, const std
   return fmt::format("{:<20}  {:<7}  {}\n", time, change, text::Escape(what));
 }
 
-std::string ChangeEntryText(const changes::CommandTarget& target, const changes::Entry& entry) {
+std::string ChangeEntryText(const history::ChangesResult::Part& part, const changes::Entry& entry) {
   std::string out =
       ChangeLine(TimeText(entry.first_time), changes::ActionName(entry.action),
-                 changes::WhatOf(entry) + (entry.detail.empty() ? "" : ": " + entry.detail));
+                 changes::WhatOf(entry) + (entry.detail.empty() ? "" : ": " + entry.detail) +
+                     (part.InSnapshotOnly(entry) ? " (between the break and this time)" : ""));
   // Deletions, and upgrades that went wrong, are what people look for.
   const bool upgrade = entry.action == changes::Action::kChanged &&
                        (entry.of_release || entry.detail.find("image ") != std::string::npos);
   if (entry.action != changes::Action::kDeleted && !upgrade) return out;
-  const std::string command = changes::UndoCommand(target, entry);
+  const std::string command = part.UndoCommand(entry);
   const bool shows = command.starts_with("engram-keeper export");
   return out + ChangeLine("", "", (shows ? "show: " : "undo: ") + command);
 }
@@ -54,7 +55,7 @@ std::string ChangesText(const history::ChangesResult& result) {
       std::ranges::all_of(result.parts, [](const auto& part) { return part.entries.empty(); });
   std::string out = none ? "No changes.\n" : ChangeLine("TIME", "CHANGE", "WHAT");
   for (const history::ChangesResult::Part& part : result.parts) {
-    for (const changes::Entry& entry : part.entries) out += ChangeEntryText(part.target, entry);
+    for (const changes::Entry& entry : part.entries) out += ChangeEntryText(part, entry);
     if (part.break_before.has_value()) out += "-- " + history::BreakText(*part.break_before) + "\n";
   }
 

@@ -54,6 +54,7 @@ constexpr FlagSpec kHistoryFlags[] = {
     kObjectEncryptionFlag,
     kEtcdPrefixFlag,
     kShowSecretsFlag,
+    kShowManagedFieldsFlag,
     {.name = "diff", .type = FlagType::kBool, .help = "show each change of an object as a diff"},
     {.name = "limit",
      .type = FlagType::kUint,
@@ -215,6 +216,8 @@ int RunDiff(const Invocation& invocation) {
   return Fail(result->outcome);
 }
 
+constexpr char kTakenOverText[] = "(the version that the cluster had after the break)";
+
 // Only snapshots tell of some changes, and do not say when they were made.
 std::string WhenText(const history::HistoryEntry& entry) {
   const catalog::Seen& seen = entry.change.seen;
@@ -264,7 +267,8 @@ std::string KeyHistoryText(const changes::CommandTarget& target,
     const restore::Change& change = entry.change;
     table.AddRow({std::to_string(change.revision),
                   change.deleted ? WhenText(entry) : TimeText(change.seen.to),
-                  history::ChangeName(change), change.deleted ? "" : SizeText(change.bytes),
+                  entry.taken_over ? "taken over" : history::ChangeName(change),
+                  change.deleted ? "" : SizeText(change.bytes),
                   change.lease == 0 ? "" : fmt::format("{:x}", change.lease)});
     table.AddBreaksAfter(entry);
   }
@@ -279,22 +283,20 @@ std::string KeyHistoryText(const changes::CommandTarget& target,
 std::string VersionsText(const engramctl::FlagSet& flags, const history::HistoryResult& result) {
   std::string diffs;
   HistoryTable table({"REVISION", "TIME", "CHANGE", "BY", "WHAT"});
-  bool after_break = false;
   const auto add = [&](const history::HistoryEntry& entry) {
     const restore::Change& change = entry.change;
-    const bool taken_over = after_break && entry.in_snapshot_only;
     const std::string lacking =
         entry.skipped == 0
             ? ""
             : fmt::format(" (after {} that the backups lack)",
                           text::Counted(static_cast<uint64_t>(entry.skipped), "version"));
     table.AddRow({std::to_string(change.revision), WhenText(entry), history::ChangeName(change),
-                  entry.manager,
-                  taken_over ? "(the version that the cluster had after the break)"
-                             : entry.summary + lacking});
-    diffs += fmt::format("revision {}, {}: {}{}{}{}\n{}\n", change.revision, WhenText(entry),
-                         history::ChangeName(change), entry.manager.empty() ? "" : " by ",
-                         text::Escape(entry.manager), lacking, entry.diff);
+                  entry.manager, entry.taken_over ? kTakenOverText : entry.summary + lacking});
+    diffs +=
+        fmt::format("revision {}, {}: {}{}{}{}\n{}\n", change.revision, WhenText(entry),
+                    history::ChangeName(change), entry.manager.empty() ? "" : " by ",
+                    text::Escape(entry.manager),
+                    entry.taken_over ? std::string(" ") + kTakenOverText : lacking, entry.diff);
   };
   size_t folded = 0;
   for (const history::HistoryEntry& entry : result.entries) {
@@ -305,7 +307,6 @@ std::string VersionsText(const engramctl::FlagSet& flags, const history::History
     }
     table.AddBreaksAfter(entry);
     diffs += BreaksText(entry);
-    after_break = !entry.breaks_after.empty();
   }
   std::string out =
       (flags.Bool("diff") ? diffs : table.Text()) + AbsenceText(result.entries.back());

@@ -6,6 +6,7 @@ from datetime import UTC, datetime
 import yaml
 from generated_history import Workload, deployment, kube_object, secret
 from rig import OK, UNPROVEN, UNSAFE, wait_for
+from test_reverts import put_back, save_copy
 
 WEB = ("deploy/web", "-n", "shop")
 
@@ -79,6 +80,71 @@ def test_history_and_changes_go_on_before_a_restore(new_rig):
     assert mark["text"] in keeper.ok("diff", versions[2]["not_after"], "latest", *WEB).err
     until = re.search(r"run again with --until (\S+)", keeper.run("undelete", "--since", "1h").err)[1]
     assert "create   secret/gone" in keeper.ok("undelete", "--since", "1h", "--until", until, "--list").out
+
+
+def settings(name="settings", **data):
+    return kube_object("ConfigMap", "shop", name, metadata={"uid": name}, data=data)
+
+
+def test_after_a_disk_revert_each_change_is_listed_once(new_rig):
+    r = new_rig("engram")
+    keeper, name = r.keeper, ("configmap/settings", "-n", "shop")
+
+    def write(*objects):
+        return Workload(r.member.client(), 1).write(list(objects))
+
+    keeper.start()
+    doomed = [settings(f"doomed-{number}") for number in range(5)]
+    write(kube_object("Namespace", "", "shop"), *doomed)
+    shared = [write(settings(a=value), ("/plain", value.encode())) for value in "123"]
+    keeper.archived(shared[-1])
+    save_copy(r, "image")
+    lost = [write(settings(a="3", lost=value)) for value in "12345"]
+    keeper.archived(lost[-1])
+    keeper.stop()
+    put_back(r, "image")
+    kept = [write(settings(a="3", kept=value)) for value in "12"]
+    deletion = write(*((key, None) for key, _ in doomed))
+    keeper.start(wait=False)
+    follow_into_timeline(r, 2)
+    keeper.archived(newest := write(settings("later")))
+    old, new = (one["timeline"] for one in keeper.windows())
+
+    versions = keeper.json("history", *name)
+    assert [(one["timeline"], one["revision"]) for one in versions] == [(old, one) for one in shared + lost] + [(new, one) for one in [shared[-1], *kept]]
+    assert [number for number, one in enumerate(versions) if one.get("taken_over")] == [8]
+    assert keeper.json("history", *name, "--limit", "4") == versions[-4:]
+    assert keeper.ok("history", *name).out.count("after the break") == 1
+    assert [(one["revision"], "taken_over" in one) for one in keeper.json("history", "/plain")] == [*((one, False) for one in shared), (shared[-1], True)]
+
+    changes = keeper.json("changes", "--all")
+    after = [one for one in changes["changes"] if one["timeline"] == new]
+    assert changes["gaps"] == [] and [(one["revision"], "in_snapshot_only" in one) for one in after] == [
+        (newest, False), *[(deletion, True)] * 5, (kept[1], True), (kept[0], True)]
+    (burst,) = keeper.json("changes", "--deleted")["changes"]
+    assert "5 ConfigMaps" in burst["what"] and "doomed-4" in run_printed(keeper, burst["undo"] + " --list")
+    assert "between the break and this time" in keeper.ok("changes").out
+
+    revert = ("undelete", *name, "--revert", "--change")
+    assert kept[1] == lost[1] and sorted(re.findall(r"--timeline (\S+)", keeper.fails(UNPROVEN, *revert, str(kept[1])).err)) == sorted([old, new])
+    assert "kept" in keeper.ok(*revert, str(kept[1]), "--timeline", new).out
+    keeper.ok(*revert, str(shared[-1]))
+
+
+def test_changes_between_a_break_and_a_compaction_are_a_gap(new_rig):
+    r = new_rig("engram")
+    r.keeper.start().archived(r.client.put("/before", ""))
+    r.keeper.stop()
+    r.replace(r.keeper.restore("latest", "restored")[0])
+    hidden = r.client.put("/hidden", "")
+    r.client.compact(compacted := r.client.put("/other", ""))
+    r.client.put("/seen", "")
+    r.keeper.start(wait=False)
+    follow_into_timeline(r, 2)
+    r.keeper.archived(r.client.put("/archived", ""))
+    changes = r.keeper.json("changes", "--all")
+    assert [(gap["first_revision"], gap["last_revision"]) for gap in changes["gaps"]] == [(hidden, compacted)]
+    assert [one["key"] for one in changes["changes"]] == ["/archived", "/seen", "/before"]
 
 
 def test_a_revision_that_two_timelines_have_names_no_version(new_rig):

@@ -159,7 +159,8 @@ def test_an_earlier_timeline_is_searched_and_does_not_stick(site):
 
     assert "Only in an earlier timeline" in wait_for("the new timeline", lambda: "Current" in (text := site.show("search", text="deployment web")) and text)
     assert "image web:1.59 -> web:1.60" in follow(page, page.get_by_role("link", name="deployment/web -n shop"), "earlier-timeline")
-    assert "Before a break in history" in site.show("object", key=WEB)
+    assert "It is gone" in page.locator("main").inner_text() and "It is gone" not in site.show("object", key="/new")
+    assert re.search("It is gone.*Before a break in history", site.show("object", key=WEB), re.S)
     assert "deployment/web" in runs(keeper, page.locator(".command code").first.text_content())
 
     assert re.search(r"Break in history: the backups go from revision \d+ .*image web:1\.", site.show("changes"), re.S)

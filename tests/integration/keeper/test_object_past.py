@@ -72,6 +72,8 @@ def test_without_an_archive_a_deletion_has_an_interval_and_a_change_no_author(ne
     snapshot()
 
     created, changed, deleted = r.keeper.json(*words)
+    shown = [r.keeper.json(*words, "--show", str(created["revision"]), *flags)["metadata"] for flags in ([], ["--show-managed-fields"])]
+    assert "managedFields" not in shown[0] and shown[1]["managedFields"][0]["manager"] == created["manager"]
     assert created["manager"] == "\x1b[2Jtool-1" and "manager" not in changed and changed["skipped"] == 1
     taken = {one["last_revision"]: one["last_seen"] for one in r.keeper.json("list")}
     assert deleted["change"] == "deleted" and deleted["in_snapshot_only"] and changed["not_after"] < deleted["not_before"] <= taken[last_with_it]

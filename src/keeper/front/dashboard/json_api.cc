@@ -15,6 +15,7 @@
 #include "agent/evidence.h"
 #include "base/status.h"
 #include "base/time_text.h"
+#include "catalog/timetable.h"
 #include "changes/describe.h"
 #include "config/units.h"
 #include "dashboard/jobs.h"
@@ -270,11 +271,21 @@ absl::StatusOr<Json> GetHistory(const Call& call) {
   Json out = {{"name", changes::NameOf(history.key)},
               {"versions", ToJson(history)},
               {"more", history.more}};
+  const std::vector<catalog::Timeline> earlier = history::TimelinesBefore(call.backups, timeline);
+  if (!earlier.empty()) out["earlier_timeline"] = earlier.back().Name();
+  // Up to here a revision alone does not tell which timeline is meant.
+  int64_t ambiguous_until = 0;
+  for (const catalog::Timeline& one : earlier) {
+    ambiguous_until = std::max(ambiguous_until,
+                               catalog::Timetable(call.backups.inventory(), one).newest_revision());
+  }
+  changes::CommandTarget named = call.Target();
+  named.flags.insert(named.flags.end(), {"--timeline", timeline.Name()});
   for (size_t i = 0; i < history.entries.size(); ++i) {
     const history::HistoryEntry& entry = history.entries[i];
     if (IsOneUpdate(entry)) {
       out["versions"][i]["undo_alone"] = changes::CommandLine(
-          target, "undelete",
+          entry.change.revision <= ambiguous_until ? named : target, "undelete",
           fmt::format("{} --revert --change {}", kube::ShellName(*history.object),
                       entry.change.revision));
     }

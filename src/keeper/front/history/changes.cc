@@ -17,6 +17,7 @@
 #include "config/units.h"
 #include "history/context.h"
 #include "history/objects.h"
+#include "history/opening.h"
 #include "history/records.h"
 #include "ops/command_target.h"
 #include "restore/past.h"
@@ -153,9 +154,9 @@ void FindArchiveGaps(const catalog::Inventory& inventory, const catalog::Timelin
 // Reads the events of a range twice: to learn whose previous versions are needed, and to fold them.
 class ChangeReader {
  public:
-  ChangeReader(const Context& context, repository::Fetcher& fetcher,
+  ChangeReader(const Context& context, repository::Fetcher& fetcher, const Opening& opening,
                const std::vector<catalog::Piece>& pieces, changes::Folder& folder)
-      : context_(context), fetcher_(fetcher), pieces_(pieces), folder_(folder) {}
+      : context_(context), fetcher_(fetcher), opening_(opening), pieces_(pieces), folder_(folder) {}
 
   absl::Status Read(const catalog::Parts& parts, const ChangeRange& range, ChangesResult* result) {
     RETURN_IF_ERROR(Scan(range, nullptr, [&](const changes::Event& event) { Survey(event); }));
@@ -167,6 +168,9 @@ class ChangeReader {
  private:
   // Damaged segments are skipped, and become gaps of `result` if there is one.
   absl::Status Scan(const ChangeRange& range, ChangesResult* result, changes::OnEvent each) {
+    for (const changes::Event& event : opening_.events) {
+      if (range.Holds(event)) each(event);
+    }
     const changes::FetchSegment fetch = SegmentFetcher(context_, fetcher_);
     for (const catalog::Piece& piece : pieces_) {
       if (range.Overlaps(piece)) fetcher_.Expect(*piece.segment);
@@ -228,6 +232,7 @@ class ChangeReader {
 
   const Context& context_;
   repository::Fetcher& fetcher_;
+  const Opening& opening_;
   const std::vector<catalog::Piece>& pieces_;
   changes::Folder& folder_;
   int64_t first_revision_ = 0;
@@ -283,8 +288,9 @@ nlohmann::json ChangeEntryJson(const ChangesResult::Part& part, const changes::E
   }
   if (entry.action == changes::Action::kChanged) out["updates"] = entry.updates;
   if (entry.began_earlier) out["began_earlier"] = true;
+  if (part.InSnapshotOnly(entry)) out["in_snapshot_only"] = true;
   if (!entry.detail.empty()) out["detail"] = entry.detail;
-  if (std::string undo = changes::UndoCommand(part.target, entry); !undo.empty()) {
+  if (std::string undo = part.UndoCommand(entry); !undo.empty()) {
     out["undo"] = std::move(undo);
   }
   if (entry.member_count == 0) return out;
@@ -320,6 +326,18 @@ void KeepNewestChanges(size_t limit, ChangesResult* result) {
 
 }  // namespace
 
+std::string ChangesResult::Part::UndoCommand(const changes::Entry& entry) const {
+  const std::optional<kube::ObjectKey> first =
+      entry.IsBurst() ? kube::ParseKey(entry.members.front().key) : std::nullopt;
+  if (!InSnapshotOnly(entry) || !first.has_value() || entry.action == changes::Action::kCreated)
+    return changes::UndoCommand(target, entry);
+  // Undelete finds a range of deletions only in the archive.
+  const std::string at = fmt::format(" --at {}", entry.first_revision - 1);
+  return first->ns.empty()
+             ? changes::CommandLine(target, "export", "-A" + at)
+             : changes::CommandLine(target, "undelete", "-n " + text::ShellQuote(first->ns) + at);
+}
+
 absl::StatusOr<ChangesResult> Changes(const Context& context, const Backups& backups,
                                       const ChangesRequest& request) {
   if (request.limit == 0 || request.limit > kChangesLimitMax) {
@@ -349,10 +367,17 @@ absl::StatusOr<ChangesResult> Changes(const Context& context, const Backups& bac
     if (pieces.empty() && (parts.fulls.empty() || !inventory.watched.contains(timeline))) {
       without_archive.push_back(timeline.Name());
     } else {
+      const auto wanted = [&](const catalog::Range& revisions, catalog::Time from,
+                              catalog::Time to) { return range.Overlaps(revisions, from, to); };
+      ASSIGN_OR_RETURN(const Opening opening,
+                       ReadOpening(context, backups, fetcher, timeline, wanted));
+      if (!opening.events.empty()) part.snapshot_until = opening.events.back().revision;
+      result.gaps.insert(result.gaps.end(), opening.gaps.begin(), opening.gaps.end());
       FindArchiveGaps(inventory, timeline, parts, pieces, range, &result);
       changes::Folder folder(
           options, [&](const mvcc::KeyValue& kv) { return reader.Decrypt(kv.key, kv.value); });
-      RETURN_IF_ERROR(ChangeReader(context, fetcher, pieces, folder).Read(parts, range, &result));
+      RETURN_IF_ERROR(
+          ChangeReader(context, fetcher, opening, pieces, folder).Read(parts, range, &result));
       changes::Folded folded = folder.Finish();
       AddToTotals(folded, &result.totals);
       part.entries = std::move(folded.entries);

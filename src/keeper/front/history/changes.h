@@ -38,6 +38,13 @@ struct ChangesResult {
     changes::CommandTarget target;        // for the commands that undo its entries
     std::vector<changes::Entry> entries;  // newest first
     std::optional<Break> break_before;    // between it and the next, older part
+    int64_t snapshot_until = 0;           // changes up to this revision come from a snapshot
+
+    // Then it may be older than its time.
+    bool InSnapshotOnly(const changes::Entry& entry) const {
+      return entry.first_revision <= snapshot_until;
+    }
+    std::string UndoCommand(const changes::Entry& entry) const;  // empty: there is none
   };
   std::vector<Part> parts;  // newest first; never empty
   changes::Folded totals;   // without entries

@@ -1,16 +1,20 @@
 #include "history/one_change.h"
 
 #include <fmt/format.h>
+#include <fmt/ranges.h>
 
 #include <algorithm>
+#include <map>
 #include <span>
 #include <utility>
 #include <vector>
 
 #include "base/status.h"
+#include "catalog/timetable.h"
 #include "history/histories.h"
 #include "history/timelines.h"
 #include "text/escape.h"
+#include "text/format.h"
 
 namespace history {
 namespace {
@@ -25,22 +29,35 @@ struct VersionsUpToChange {
 };
 
 // From the newest timeline in which the key was changed at `revision`. One that begins with that
-// version has only taken it over, so an earlier one is tried too.
+// version may only have taken it over, so an earlier one comes first then. Fails if two timelines
+// have different changes there.
 absl::StatusOr<VersionsUpToChange> ReadUpToChange(const Context& context, const Backups& backups,
                                                   const std::vector<catalog::Timeline>& timelines,
                                                   restore::HistoryQuery query,
                                                   const std::string& etcd_key) {
   VersionsUpToChange found;
+  bool has_version_before = false;
+  std::map<uint64_t, std::string> choices;  // by the value's hash
   for (size_t i = timelines.size(); i-- > 0;) {
+    const catalog::Timetable times(backups.inventory(), timelines[i]);
+    if (times.newest_revision() < query.last_revision) continue;
     query.timeline = timelines[i];
     ASSIGN_OR_RETURN(restore::Histories histories, LoadHistories(context, backups, query));
     const std::vector<restore::Change>& versions = histories[etcd_key];
     if (versions.empty() || versions.back().revision != query.last_revision) continue;
-    const bool taken_over = versions.size() == 1 && versions.back().version > 1;
+    choices.emplace(versions.back().value_hash,
+                    fmt::format("--timeline {} ({})", timelines[i].Name(),
+                                text::TimeText(versions.back().seen.to)));
+    if (has_version_before) continue;
+    has_version_before = versions.size() > 1 || versions.back().version <= 1;
     found = {i, std::move(histories)};
-    if (!taken_over) break;
   }
-  return found;
+  if (choices.size() <= 1) return found;
+  std::vector<std::string> flags;
+  for (const auto& [hash, flag] : choices) flags.push_back(flag);
+  return Failure(kUnproven,
+                 fmt::format("more than one timeline has a change of it at revision {}: add {}",
+                             query.last_revision, fmt::join(flags, " or ")));
 }
 
 // The versions after `revision`, oldest first, without those that a restore has discarded.

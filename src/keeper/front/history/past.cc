@@ -12,6 +12,7 @@
 #include "catalog/coverage.h"
 #include "catalog/windows.h"
 #include "history/histories.h"
+#include "history/opening.h"
 #include "history/versions.h"
 #include "kube/diff.h"
 #include "ops/command_target.h"
@@ -443,11 +444,14 @@ absl::StatusOr<HistoryResult> History(const Context& context, const Backups& bac
   }
 
   HistoryResult result{.key = request.name};
-  if (object.has_value() && !(may_be_key && histories.contains(request.name))) {
+  if (object.has_value() && !(may_be_key && histories.contains(request.name)))
     result = {.key = reader.EtcdKey(*object), .object = object};
-    DescribeVersions(context, reader, request, *object, std::move(histories[result.key]), &result);
+  std::vector<restore::Change>& changes = histories[result.key];
+  const int64_t taken_over = DropTakenOver(context, backups, timeline, result.key, &changes);
+  if (result.object.has_value()) {
+    DescribeVersions(context, reader, request, *result.object, std::move(changes), &result);
   } else {
-    for (restore::Change& change : histories[request.name]) {
+    for (restore::Change& change : changes) {
       change.value.reset();
       result.entries.push_back({.change = std::move(change)});
     }
@@ -456,7 +460,12 @@ absl::StatusOr<HistoryResult> History(const Context& context, const Backups& bac
   AddDeletionsBeforeNamesakes(backups, timeline, &result);
   if (request.until == 0) AddDeletionBetweenSnapshots(context, backups, timeline, &result);
   SetPointsBefore(backups.inventory(), timeline, &result);
-  for (HistoryEntry& entry : result.entries) entry.timeline = timeline;
+  for (HistoryEntry& entry : result.entries) {
+    entry.timeline = timeline;
+    entry.taken_over = entry.change.revision == taken_over;
+    // The earlier timeline has those.
+    if (entry.taken_over) entry.skipped = 0;
+  }
   return result;
 }
 
@@ -480,6 +489,7 @@ nlohmann::json ToJson(const HistoryResult& result) {
     if (!entry.diff.empty()) json.back()["diff"] = entry.diff;
     if (entry.routine) json.back()["routine"] = true;
     if (entry.in_snapshot_only) json.back()["in_snapshot_only"] = true;
+    if (entry.taken_over) json.back()["taken_over"] = true;
     if (!entry.manager.empty()) json.back()["manager"] = entry.manager;
     if (entry.skipped > 0) json.back()["skipped"] = entry.skipped;
   }

@@ -101,6 +101,7 @@ struct HistoryEntry {
   std::string diff;
   bool routine = false;           // it changes only the status and the like
   bool in_snapshot_only = false;  // so it may be much older than `change.seen.to`
+  bool taken_over = false;        // the version that a break left, which an earlier timeline has
   std::string manager;            // the field manager that made it, not escaped; empty: unknown
   int64_t skipped = 0;            // versions right before it that the backups lack
   int64_t point_before = 0;       // a restore point with the version before; 0: there is none

@@ -51,6 +51,15 @@ absl::StatusOr<std::vector<catalog::Timeline>> TimelinesToRead(const Backups& ba
   return timelines;
 }
 
+std::vector<catalog::Timeline> TimelinesBefore(const Backups& backups,
+                                               const catalog::Timeline& timeline) {
+  // It fails only where there is no timeline.
+  const std::vector<catalog::Timeline> all =
+      TimelinesToRead(backups, "").value_or(std::vector<catalog::Timeline>());
+  const auto own = std::ranges::find(all, timeline);
+  return {all.begin(), own == all.end() ? all.begin() : own};
+}
+
 Break BreakBetween(const catalog::Inventory& inventory, const catalog::Timeline& before,
                    const catalog::Timeline& after) {
   Break found{.before = {before}, .after = {after}};

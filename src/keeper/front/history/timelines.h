@@ -19,6 +19,9 @@ namespace history {
 // rehearsal's copy or a wiped member that the cluster outlived is no part of its past.
 absl::StatusOr<std::vector<catalog::Timeline>> TimelinesToRead(const Backups& backups,
                                                                const std::string& named);
+// Of those that lead to the current one, the ones before `timeline`. None if it is not among them.
+std::vector<catalog::Timeline> TimelinesBefore(const Backups& backups,
+                                               const catalog::Timeline& timeline);
 
 struct Break {
   // The last or the first that the backups tell of a timeline.

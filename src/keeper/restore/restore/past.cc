@@ -3,6 +3,7 @@
 #include <fmt/format.h>
 
 #include <algorithm>
+#include <functional>
 #include <nlohmann/json.hpp>
 #include <utility>
 
@@ -207,6 +208,7 @@ class HistoryGatherer {
     if (!is_new && seen.to - seen.from < at->second.seen.to - at->second.seen.from) {
       at->second.seen = seen;
     }
+    if (is_new) at->second.value_hash = std::hash<std::string_view>()(kv.value);
     if (!is_new || query_.values_max == 0) return absl::OkStatus();
 
     at->second.value = kv.value;

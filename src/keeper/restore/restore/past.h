@@ -72,6 +72,7 @@ struct Change {
   int64_t version = 0;
   int64_t lease = 0;
   uint64_t bytes = 0;                // of the value
+  uint64_t value_hash = 0;           // to compare values within one process
   std::optional<std::string> value;  // see HistoryQuery::values_max
 };
 

@@ -19,6 +19,7 @@ function filterForm({cluster, parameters}, timelines) {
 
 // The same selection as the entry's command.
 function undeleteParameters(entry) {
+  if (!entry.object && entry.in_snapshot_only) return {namespace: entry.namespace, at: entry.revision - 1};
   if (!entry.object) return {since: entry.revision, until: entry.last_revision, namespace: entry.namespace};
   return {object: entry.object, namespace: entry.namespace, at: !entry.began_earlier && entry.revision - 1};
 }
@@ -28,13 +29,13 @@ function entryItem({cluster, api}, entry) {
   const objectLink = (key, text) => (key ? h('a', {href: link(cluster, 'object', {key, timeline})}, text) : text);
   const deleted = entry.change === 'deleted';
   return h('li',
-    h('time', {datetime: entry.time, title: `Revision ${entry.revision}`}, timeText(parseTime(entry.time))),
+    h('time', {datetime: entry.time, title: `Revision ${entry.revision}`}, entry.in_snapshot_only && 'before ', timeText(parseTime(entry.time))),
     badge(TONES[entry.change], entry.change),
     h('.stack',
       h('p.what', objectLink(entry.key, entry.what)),
       entry.detail && h('p.muted', h('code', entry.detail)),
       deleted ? command(entry.undo) : entry.undo && entry.object && h('details', h('summary', 'Revert'), command(entry.undo)),
-      deleted && entry.namespace !== undefined && lazy('Undelete plan', async () => undeletePlan(await api('undelete', {...undeleteParameters(entry), timeline}))),
+      deleted && (entry.in_snapshot_only ? entry.object || entry.namespace : entry.namespace !== undefined) && lazy('Undelete plan', async () => undeletePlan(await api('undelete', {...undeleteParameters(entry), timeline}))),
       entry.members && h('details', h('summary', entry.members.length < entry.count ? `The first ${entry.members.length} of them` : `All ${entry.count} of them`),
         h('ul.members', entry.members.map((member) => h('li', objectLink(member.key, member.name)))))));
 }

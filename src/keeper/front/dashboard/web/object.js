@@ -1,5 +1,5 @@
 // One object's past: how it looked at a time, and its versions, across timelines.
-import {failure, field, fill, h, headline, lazy, link, loading, show, warnings} from './dom.js';
+import {failure, field, fill, h, headline, lazy, link, loading, notice, show, warnings} from './dom.js';
 import {plural} from './format.js';
 import {keepAnswer} from './live.js';
 import {timelineOptions} from './timeline-picker.js';
@@ -44,20 +44,20 @@ function foldedItems(page, added, versions) {
 
 function drawObject(page, root, timelines) {
   const {cluster, api, parameters: {key, timeline}} = page;
-  const options = timelineOptions(timelines);
-  const first = Math.max(0, options.findIndex(([name]) => name === timeline));
+  const labels = new Map(timelineOptions(timelines)), current = timelines.at(-1);
+  const first = labels.has(timeline) ? timeline : current?.timeline;
   const title = h('div', headline(null, key, 'History, newest first.'));
   const asItWas = h('section.card.stack', {'aria-label': 'As it was'});
-  const [problems, list, end] = [h('.stack'), h('ol.entries'), h('.stack.tight')];
-  fill(root, title, asItWas, h('section.card.stack', {'aria-label': 'Versions'}, problems,
-    first > 0 && h('p.small', 'This begins in an earlier timeline. ', h('a', {href: link(cluster, 'object', {key})}, 'Begin with the current one')), list, end));
+  const [gone, problems, list, end] = [h('.stack'), h('.stack'), h('ol.entries'), h('.stack.tight')];
+  fill(root, title, gone, asItWas, h('section.card.stack', {'aria-label': 'Versions'}, problems,
+    first !== current?.timeline && h('p.small', 'This begins in an earlier timeline. ', h('a', {href: link(cluster, 'object', {key})}, 'Begin with the current one')), list, end));
 
   const versions = [], texts = new Set();
   let at = first, until;  // where the next versions are
 
   // Returns how many of them are more than a status update.
   const loadNext = async () => {
-    const [name, label] = options[at];
+    const name = at;
     const {result: history, warnings: more} = await api('history', {key, timeline: name, until, limit: until ? LATER_LIMIT : FIRST_LIMIT});
     const {object, namespace} = history;
     fill(title, headline(null, history.name, `History, newest first. ${object ? 'The data of Secrets is hidden.' : 'Values of plain keys are not shown.'}`));
@@ -67,21 +67,29 @@ function drawObject(page, root, timelines) {
 
     const added = history.versions.reverse().map((version) => ({...version, object, namespace, timeline: name}));
     versions.push(...added);
-    if (added.length > 0 && !until && at > first) list.append(h('li.across', h('h3', `Before a break in history, in the timeline of ${label}`)));
+    if (added.length > 0 && !until && name !== first) list.append(h('li.across', h('h3', `Before a break in history, in the timeline of ${labels.get(name)}`)));
     list.append(...foldedItems(page, added, versions));
-    [at, until] = history.more ? [at, added.at(-1).revision - 1] : [at + 1, undefined];
+    [at, until] = history.more ? [at, added.at(-1).revision - 1] : [history.earlier_timeline, undefined];
     return added.filter((version) => !version.routine).length;
+  };
+
+  // Only a snapshot shows what the cluster has not had since.
+  const tellIfGone = async () => {
+    if (versions.length === 0 || versions[0].timeline === current.timeline || current.windows.length === 0) return;
+    const {result, warnings: doubts} = await api('history', {key, limit: 1});
+    fill(gone, result.versions.length === 0 && doubts.length === 0 && notice('bad', h('p', 'It is gone: the cluster has not had it since the last break in history.')));
   };
 
   const loadOlder = async () => {
     fill(end, loading());
     let failed;
     try {
-      for (let found = 0, requests = 0; found < CHANGES_WANTED && requests < REQUESTS_MAX && at < options.length; requests++) found += await loadNext();
+      for (let found = 0, requests = 0; found < CHANGES_WANTED && requests < REQUESTS_MAX && at; requests++) found += await loadNext();
+      await tellIfGone();
     } catch (error) {
       failed = failure(error);
     }
-    fill(end, failed, at < options.length ? h('div', h('button', {type: 'button', onclick: loadOlder}, failed ? 'Try again' : 'Show older versions'))
+    fill(end, failed, at || failed ? h('div', h('button', {type: 'button', onclick: loadOlder}, failed ? 'Try again' : 'Show older versions'))
       : h('p.muted', versions.length > 0 ? 'The backups hold no older version.' : 'The backups hold no version of it.'));
   };
   loadOlder();

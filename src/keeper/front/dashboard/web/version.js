@@ -46,6 +46,7 @@ export function versionItem(page, version, versions, open) {
     h('.stack',
       h('p', version.summary && [h('span.what', version.summary), ' '], version.manager && ['by ', h('code', version.manager), ' '],
         h('span.small.muted', deleted && version.in_snapshot_only ? 'not in the archive' : `revision ${revision}`, !deleted && `, ${sizeText(version.bytes)}`)),
+      version.taken_over && h('p.small.muted', 'The version that the cluster had after the break.'),
       version.skipped && h('p.small.muted', `The backups lack ${plural(version.skipped, 'version')} before it.`),
       deleted && undo && command(undo),
       h('.row.views',
