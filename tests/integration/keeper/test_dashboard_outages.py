@@ -1,6 +1,7 @@
 """No page shows a verdict that it could not renew, nor what is unknown as a fact."""
 import os
 import re
+import shutil
 import signal
 import subprocess
 import threading
@@ -162,7 +163,14 @@ def test_without_a_configuration_what_was_not_asked_is_unknown(site, open_tab, c
     text = settled(tab.page, "kit")
     assert not re.search(r"at risk|--endpoints|\bOff\b|Not yet|Overdue", text) and re.search(r"Next snapshot\s+Unknown", text), text
     assert re.search(r"Retention\s+Unknown", text) and re.search(r"Drill\s+✓ OK", text), text
-    open_tab(url, "", token).shows("prod is protected")
+    fleet = open_tab(url, "", token)
+    fleet.shows("prod is protected")
+
+    keeper.stop()
+    shutil.rmtree(keeper.store() / "prod=verdicts")  # as if only `backup` had run
+    tab.shows("No fault was found in the backups of prod", "The cluster itself was not asked")
+    assert not re.search(r"at risk|protected|--endpoints|\bOff\b|Not yet|Overdue", text := settled(tab.page, "kit-without-verdicts")), text
+    assert "protected" not in fleet.shows("No fault was found in the backups of prod", "Backups only").lower()
 
 
 def test_a_damaged_store_has_one_state(site, open_tab):
