@@ -57,8 +57,7 @@ int PrintHistory(const Session& session) {
             std::chrono::duration<double>(report[name].get<double>())));
       };
       // Its bound would mostly be the outage.
-      const bool none_known = words("action") == "restore" && report["revisions_lost"] == 0 &&
-                              report["loss_exact"] == false;
+      const bool none_known = words("loss") == "none_known";
       rows.push_back({TimeText(base::ParseRfc3339(words("began")).value_or(base::Duration(0))),
                       words("action"), report["passed"] == true ? "passed" : "FAILED",
                       span("rto_seconds"), none_known ? "-" : span("rpo_seconds"), words("by")});

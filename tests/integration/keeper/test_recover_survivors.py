@@ -86,6 +86,7 @@ def test_a_loss_is_reported_only_as_far_as_it_is_known(plane: Plane) -> None:
     wait_for("the reports", lambda: len(list(plane.folder.glob("store/prod=recoveries/*"))) == 3)
     reports = json.loads(plane.run("--history", "-o", "json").stdout)
     assert [(report["revisions_lost"], report["loss_exact"]) for report in reports] == [(2, False), (0, False), (0, True)]
+    assert [report["loss"] for report in reports] == ["possible", "none_known", "none"]
     assert reports[1]["rpo_seconds"] > 0 and reports[2]["rpo_seconds"] == 0 and "lost" not in reports[2]
     assert [" - " in line for line in plane.run("--history").stdout.splitlines()[1:]] == [False, True, False]
 

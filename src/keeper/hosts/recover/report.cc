@@ -26,6 +26,16 @@ nlohmann::json PhasesJson(const std::vector<drill::Phase>& phases) {
   return out;
 }
 
+enum class LossKind { kNone, kNoneKnown, kPossible };
+constexpr const char* kLossKindNames[] = {"none", "none_known", "possible"};
+
+LossKind LossKindOf(const Journal& journal) {
+  if (!journal.set_aside.empty() || journal.revisions_lost != 0) return LossKind::kPossible;
+  if (journal.revision == 0 || journal.loss_exact) return LossKind::kNone;
+  return journal.action == Action::kRestore && !journal.data_unused ? LossKind::kNoneKnown
+                                                                    : LossKind::kPossible;
+}
+
 }  // namespace
 
 bool Report::Passed() const { return std::ranges::all_of(checks, &drill::Phase::passed); }
@@ -53,8 +63,11 @@ nlohmann::json ReportJson(const Report& report) {
       {"steps", PhasesJson(report.steps)},
       {"checks", PhasesJson(report.checks)}};
   if (!LossText(journal).empty()) out["lost"] = text::Escape(LossText(journal));
-  if (journal.action != Action::kNothing)
-    out.update({{"revisions_lost", journal.revisions_lost}, {"loss_exact", journal.loss_exact}});
+  if (journal.action != Action::kNothing) {
+    out.update({{"revisions_lost", journal.revisions_lost},
+                {"loss_exact", journal.loss_exact},
+                {"loss", kLossKindNames[static_cast<size_t>(LossKindOf(journal))]}});
+  }
   if (const auto rpo = report.Rpo()) {
     out.update({{"revision", journal.revision},
                 {"source", text::Escape(journal.source)},
@@ -85,8 +98,7 @@ std::string ReportText(const Report& report, const std::string& recover_command)
     }
   }
   const auto rpo = report.Rpo();
-  if (rpo && journal.action == Action::kRestore && journal.revisions_lost == 0 &&
-      journal.set_aside.empty() && (journal.loss_exact || !journal.data_unused)) {
+  if (rpo && journal.action == Action::kRestore && LossKindOf(journal) != LossKind::kPossible) {
     // The time since the last word of a keeper is mostly the outage, in which nothing was written.
     out +=
         fmt::format("Restored revision {} of {}. ", journal.revision, text::Escape(journal.source));

@@ -12,18 +12,15 @@ const began = (report) => timeText(parseTime(report.began));
 const rto = (report) => (report.passed && report.action !== 'check' ? spanText(report.rto_seconds) : '–');
 
 // Without a loss, `rpo_seconds` is only the length of the outage.
-function rpo(report) {
-  if (report.rpo_seconds === undefined) return '–';
-  if (report.revisions_lost !== 0) return spanText(report.rpo_seconds);
-  return report.loss_exact ? 'No loss' : 'No known loss';
-}
+const NO_LOSS = {none: 'No loss', none_known: 'No known loss'};
+const rpo = (report) => (report.rpo_seconds === undefined ? '–' : NO_LOSS[report.loss] ?? spanText(report.rpo_seconds));
 
 function reportCard(report) {
   const restored = report.revision !== undefined;
   return h('section.card.stack',
     h('.row', h('h2', `${action(report)} of ${began(report)}`), outcome(report.passed)),
     report.action !== 'check' && facts(['RTO', rto(report), report.passed && `${spanText(report.kubelet_seconds)} of it for stops and starts`],
-      ...(restored ? [['RPO', rpo(report), report.revisions_lost !== 0 && 'at most'], ['Revision', report.revision, `of ${report.source}`]] : [])),
+      ...(restored ? [['RPO', rpo(report), !NO_LOSS[report.loss] && 'at most'], ['Revision', report.revision, `of ${report.source}`]] : [])),
     report.lost && h('p', sentence(`Lost: ${report.lost}`)),
     report.action !== 'check' && table('Members', ['Member', 'Host', 'Outcome', 'Found.wide'], report.members.map((member) => [
       h('span.what', member.name), member.host, badge('plain', TREATMENTS[member.treatment] ?? member.treatment), member.found])),
