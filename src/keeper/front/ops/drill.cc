@@ -4,9 +4,11 @@
 
 #include <algorithm>
 #include <chrono>
+#include <memory>
 #include <nlohmann/json.hpp>
 #include <utility>
 
+#include "agent/evidence.h"
 #include "agent/set_up.h"
 #include "base/cache_room.h"
 #include "base/sha256.h"
@@ -211,6 +213,23 @@ void ChoosePrograms(const Context& context, const DrillRequest& request,
   options->kube_apiserver.clear();
 }
 
+// What a loss of the cluster would have cost at most when the stores were read. They hear of an
+// idle cluster only once a minute, so its quorum is asked whether they lack anything.
+base::Duration RpoOfDrill(const Context& context, const Backups& backups, catalog::Time read_at,
+                          const catalog::RestorePoint& point) {
+  const agent::StoreSummary stores =
+      agent::Summarize(context.cluster, backups.catalog(), {}, read_at);
+  if (!context.cluster.endpoints.empty()) {
+    std::unique_ptr<capture::Cluster> opened;
+    const auto live = agent::AskCluster(context.env, context.cluster, {}, &opened);
+    if (live.ok() && live->quorum && live->revision == stores.restorable_revision &&
+        capture::WhyAnotherHistory(stores.mark, *live).empty()) {
+      return base::Duration(0);
+    }
+  }
+  return std::max(base::Duration(0), read_at - stores.complete_until.value_or(point.seen.to));
+}
+
 // Those in JSON: the keepers', and among them by their dates the kit's.
 std::vector<const catalog::Object*> DrillReportsOf(const Backups& backups) {
   std::vector<const catalog::Object*> reports;
@@ -227,6 +246,7 @@ std::vector<const catalog::Object*> DrillReportsOf(const Backups& backups) {
 }  // namespace
 
 absl::StatusOr<DrillResult> Drill(const Context& context, const DrillRequest& request) {
+  const catalog::Time read_at = context.env.clock.Wall();
   ASSIGN_OR_RETURN(const Backups backups, OpenBackups(context));
   const catalog::Inventory& inventory = backups.inventory();
   ASSIGN_OR_RETURN(const catalog::RestorePoint point,
@@ -235,6 +255,7 @@ absl::StatusOr<DrillResult> Drill(const Context& context, const DrillRequest& re
   if (options.control_plane.Any() && options.kube_apiserver.empty()) {
     return Failure(kUsage, "a controller manager, a scheduler or kwok needs --kube-apiserver");
   }
+  const base::Duration rpo = RpoOfDrill(context, backups, read_at, point);
   ChoosePrograms(context, request, *point.base, &options);
   ASSIGN_OR_RETURN(const auto folder,
                    maintenance::ScratchFolder::Make(context.env, context.config.state_dir));
@@ -263,6 +284,7 @@ absl::StatusOr<DrillResult> Drill(const Context& context, const DrillRequest& re
   ASSIGN_OR_RETURN(result.report,
                    drill::Run(context.env.files, context.env.clock, context.env.random, fetcher,
                               inventory, point, options, on_phase));
+  result.report.rpo = rpo;
   // The restore passes over a snapshot that it cannot read.
   const auto used =
       std::ranges::find(inventory.objects, result.report.snapshot, &catalog::Object::name);

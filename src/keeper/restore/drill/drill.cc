@@ -70,11 +70,6 @@ class Drill {
     report_.timeline = point_.timeline;
     report_.revision = point_.revision;
     report_.began = clock_.Wall();
-    report_.rpo = clock_.Wall() - point_.seen.to;
-    if (const auto watched = inventory_.watched.find(point_.timeline);
-        watched != inventory_.watched.end() && watched->second.first == point_.revision) {
-      report_.rpo = std::max(base::Duration(0), clock_.Wall() - watched->second.second);
-    }
     RETURN_IF_ERROR(base::RemoveTree(files_, options_.scratch_dir));
     RETURN_IF_ERROR(base::MakeDirectories(files_, options_.scratch_dir, 0700));
     Phases();

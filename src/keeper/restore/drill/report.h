@@ -21,7 +21,7 @@ struct Report {
   catalog::Timeline timeline;
   int64_t revision = 0;
   catalog::Time began{0};
-  base::Duration rpo{0};  // age of the newest moment that could be restored
+  base::Duration rpo{0};  // of the cluster, whichever point was restored; the caller sets it
   std::string snapshot;   // that was restored
   bool server_started = false, api_server_started = false;
   std::vector<Phase> phases;
