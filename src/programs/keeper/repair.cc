@@ -33,7 +33,7 @@ int RunRepair(const Invocation& invocation) {
   const auto result = ops::Repair(session.context());
   if (!result.ok()) return Fail(result.status());
   Print(session, ops::ToJson(*result), [&] { return RepairText(*result); });
-  return Fail(result->outcome);
+  return EndAndCopyAudit(session, Fail(result->outcome));
 }
 
 }  // namespace

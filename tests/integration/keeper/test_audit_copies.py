@@ -5,6 +5,7 @@ import json
 import os
 import shutil
 import subprocess
+import time
 
 import rig
 from harness.programs import release_program
@@ -24,11 +25,19 @@ def stored(keeper):
 def add_entries(keeper, count, command, at="2024-01-01T00:00:{:02}.{:09}Z"):
     """Writes lines as any release does, without a process for each."""
     log = keeper.state_dir / "audit.jsonl"
-    lines = log.read_bytes().splitlines(keepends=True)
+    lines = log.read_bytes().splitlines(keepends=True) if log.exists() else []
     for number in range(count):
-        entry = {"at": at.format(number // 100, number), "who": "a", "command": command, "outcome": "", "previous": hashlib.sha256(lines[-1]).hexdigest()}
+        previous = hashlib.sha256(lines[-1]).hexdigest() if lines else "0" * 64
+        entry = {"at": at.format(number // 100, number), "who": "a", "command": command, "outcome": "", "previous": previous}
         lines.append(json.dumps(entry).encode() + b"\n")
     log.write_bytes(b"".join(lines))
+
+
+def add_weekly_records(keeper):
+    """Names of results of drills for 13 months. Without any record, time does not count towards expiry."""
+    (folder := keeper.store() / "prod=drills").mkdir(exist_ok=True)
+    for days in range(1, 404, 6):
+        (folder / time.strftime("%Y%m%dT%H%M%SZ-0.json", time.gmtime(time.time() - days * 86400))).touch()
 
 
 def test_a_new_machine_reads_it_from_either_store(member, new_keeper, tmp_path):
@@ -97,14 +106,25 @@ def test_copies_follow_new_keys(keeper):
 
 
 def test_copies_older_than_13_months_and_every_snapshot_expire_and_stay_away(member, keeper):
-    keeper.ok("backup")
-    add_entries(keeper, 248, "long ago")
+    keeper.state_dir.mkdir(0o700, exist_ok=True)
+    add_entries(keeper, 250, "long ago")
     keeper.ok("backup")
     assert len(copies(keeper)) == 3
+    add_weekly_records(keeper)
     keeper.configure(cluster_more=ONE_SNAPSHOT)
     keeper.ok("prune", "--shorten", "--yes")
     keeper.ok("backup")
     assert len(copies(keeper)) == 1 and len(stored(keeper)) == 56
+
+
+def test_entries_by_a_clock_that_was_set_back_take_no_recent_one_along(keeper):
+    keeper.ok("backup")
+    add_entries(keeper, 148, "long ago")
+    add_weekly_records(keeper)
+    keeper.ok("backup")
+    keeper.configure(cluster_more=ONE_SNAPSHOT)
+    keeper.ok("prune", "--shorten", "--yes")
+    assert len(stored(keeper)) == 154
 
 
 def test_the_last_release_ignores_the_copies(keeper, monkeypatch, tmp_path):

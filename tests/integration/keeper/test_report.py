@@ -3,6 +3,7 @@ import contextlib
 import datetime
 import json
 import os
+import re
 import shutil
 import signal
 import time
@@ -12,9 +13,10 @@ import rig
 from browser import chromium, screenshot, watched_page
 from bucket_rig import isolated_environment
 from harness.store_relay import StoreRelay
+from kit_site import Site
 from past_fleet import AT_RISK, DAY, HOUR, PROTECTED, UNKNOWN, PastFleet, rfc3339
 from rig import DAMAGED, KEY, UNPROVEN, UNREACHABLE, USAGE, wait_for
-from test_audit_copies import add_entries
+from test_audit_copies import add_entries, add_weekly_records
 from test_clocks import Clock
 from versitygw import Versitygw
 
@@ -49,6 +51,7 @@ def write_past(folder, root, days):
     at(10 * DAY + 4 * HOUR + 13, say, trade)
     at(17 * DAY + 600, fleet.tell, trade[1], "restore", cluster="prod-trade", action="undelete", restored="the state at revision 7",
        command=f"undelete namespace/{MARKUP} --yes")
+    at(17 * DAY + 602, fleet.tell, trade[1], "restore", cluster="prod-trade-imported", action="restore", restored="revision 9", command="restore")
     at(17 * DAY + 601, fleet.tell, trade[1], "restore", cluster="another", action="restore", restored="revision 8", command="restore another")
 
     # A drill fails until a person fixes it. Later a node goes for good.
@@ -66,7 +69,10 @@ def write_past(folder, root, days):
     at(lost + 95, setattr, ops[2], "expected", False)
     at(lost + 96, fleet.tell, ops[0], "recovery", name=time.strftime("%Y%m%dT%H%M%SZ-token.json", time.gmtime(fleet.time(lost + 90))),
        report={"action": "restore", "by": "ann@laptop", "began": rfc3339(fleet.time(lost + 90)), "passed": True, "rto_seconds": 301.5, "revision": 4711,
-               "source": "the backups", "rpo_seconds": 5400, "revisions_lost": 0, "loss_exact": False, "steps": [{"name": "stage", "passed": True}]})
+               "source": "the backups", "rpo_seconds": 5400, "loss": "none_known", "steps": [{"name": "stage", "passed": True}]})
+    at(lost + 200, fleet.tell, ops[0], "recovery", name=time.strftime("%Y%m%dT%H%M%SZ-back.json", time.gmtime(fleet.time(lost + 190))),
+       report={"action": "rollback", "by": "bo@laptop", "began": rfc3339(fleet.time(lost + 190)), "passed": True, "rto_seconds": 60, "revision": 4712,
+               "source": "the backups", "rpo_seconds": 3, "revisions_lost": 0, "loss": "possible", "lost": "what was written until the stop"})
 
     # Short troubles of single keepers, at random.
     for day in [*range(11, 20), *range(32, days)]:
@@ -104,11 +110,11 @@ def assert_agrees(fleet, run, first=0, last=None):
         assert [(seconds(one["from"]), seconds(one["to"]), {cause["kind"] for cause in one["causes"]})
                 for one in got["at_risk"]] == fleet.times_in(cluster, AT_RISK, first, last)
         assert [(seconds(one["from"]), seconds(one["to"]), set()) for one in got["unknown"]] == fleet.times_in(cluster, UNKNOWN, first, last)
-        worst = max((row[2] for row in rows if row[2] is not None), default=None)
+        drills = [drill for drill in fleet.drills[cluster] if fleet.time(first) <= drill[0] < fleet.time(last)]
+        worst = max([row[2] for row in rows if row[2] is not None] + [drill[3] for drill in drills], default=None)
         # A period that ends in the middle of an hour at risk gets the bound of that hour.
         assert got.get("worst_rpo_seconds") == worst or (last % HOUR and worst < got["worst_rpo_seconds"] <= worst + 3600), cluster
-        assert [(seconds(one["began"]), one["passed"], one["rto_seconds"], one["rpo_seconds"]) for one in got["drills"]] == [
-            drill for drill in fleet.drills[cluster] if fleet.time(first) <= drill[0] < fleet.time(last)]
+        assert [(seconds(one["began"]), one["passed"], one["rto_seconds"], one["rpo_seconds"]) for one in got["drills"]] == drills
 
 
 @pytest.fixture(scope="module")
@@ -124,10 +130,11 @@ def test_forty_days_of_three_clusters_agree_to_the_minute(fleet, seed):
     trade, search, ops = run.json["clusters"]
     assert trade["worst_rpo_seconds"] == 2 + 373 * 60 and trade["at_risk"][0]["causes"][0]["text"] == STORE_DOWN["daemon_problem"]
     assert [(one["action"], one["restored"], seconds(one["at"])) for one in trade["restores"]] == [
-        ("undelete", "the state at revision 7", fleet.time(17 * DAY + 600))]
+        ("undelete", "the state at revision 7", fleet.time(17 * DAY + 600)), ("restore", "revision 9", fleet.time(17 * DAY + 602))]
     assert search["restores"] == [] and search["at_risk"][-1]["causes"][0]["keepers"] == ["node3"]
     assert [{name: one.get(name) for name in ("action", "who", "rto_seconds", "rpo_seconds", "lost")} for one in ops["restores"]] == [
-        {"action": "recover", "who": "ann@laptop", "rto_seconds": 301.5, "rpo_seconds": None, "lost": "no known loss"}]
+        {"action": "recover", "who": "ann@laptop", "rto_seconds": 301.5, "rpo_seconds": None, "lost": "no known loss"},
+        {"action": "recover", "who": "bo@laptop", "rto_seconds": 60, "rpo_seconds": 3, "lost": "what was written until the stop"}]
 
 
 def test_so_does_any_part_of_them(fleet, seed):
@@ -180,6 +187,17 @@ def test_the_page_needs_nothing_else(fleet, tmp_path):
         assert page.locator("h2").all_inner_texts() == list(CLUSTERS) and page.locator("svg").count() == 3 and page.locator("img, script").count() == 0
         assert page.locator("svg").nth(1).locator("rect.bad").count() == len(fleet.times_in("prod-search", AT_RISK, 0, None))
         assert "namespace/<img src=x onerror=alert(1)>" in page.inner_text("body")
+
+
+@pytest.mark.parametrize(("first", "last", "labels"), [
+    (DAY + 61, DAY + 62, ["DATE 01:01:00", "01:01:15", "01:01:30", "01:01:45"]),
+    (DAY + 55, DAY + 115, ["DATE 01:00", "01:15", "01:30", "01:45"]),
+    (DAY - 7 * HOUR, DAY + 5 * HOUR, ["DATE 18:00", "20:00", "22:00", "DATE 00:00", "02:00", "04:00"]),
+    (30, 40 * DAY, ["DATE"] * 7)])
+def test_the_time_axis_fits_the_period(fleet, tmp_path, first, last, labels):
+    assert report_of(fleet, in_folders(fleet), "prod-ops", "--html", str(tmp_path / "page"), first=first, last=last).code == rig.OK
+    found = re.findall(r'text-anchor="middle">(.*?)<', (tmp_path / "page").read_text())
+    assert [re.sub(r"\d{4}-\d\d-\d\d", "DATE", label) for label in found] == labels
 
 
 def test_a_record_that_was_changed_or_removed_never_counts_as_protected(fleet, tmp_path):
@@ -259,20 +277,120 @@ def test_a_drill_that_fails_by_hand_is_a_risk_from_then_on(keeper):
     keeper.fails(UNPROVEN, "drill", "run", "--server", shutil.which("false"))
     failed = time.time()
     wait_for("some more verdicts", lambda: time.time() > failed + 4)
+    assert keeper.metric("protected") == 0
     keeper.stop()
     [got] = keeper.json("report", f"--since=@{int(failed) + 1}")["clusters"]
     assert got["protected_seconds"] == 0 and {cause["kind"] for one in got["at_risk"] for cause in one["causes"]} == {"drill_failed"}
+
+
+def test_the_daemon_looks_for_a_drill_in_a_bucket_once_a_command_has_run(keeper, s3):
+    credentials = {"AWS_ACCESS_KEY_ID": "tester", "AWS_SECRET_ACCESS_KEY": "not-a-secret"}
+    keeper.configure(stores=[{"name": "bucket", "type": "s3", "endpoint": s3.url, "bucket": "backups"}], env={**os.environ, **credentials})
+    keeper.start()
+    wait_for("protection", lambda: keeper.metric("protected") == 1)
+    keeper.fails(UNPROVEN, "drill", "run", "--server", shutil.which("false"))
+    wait_for("the risk", lambda: keeper.metric("protected") == 0)
+    keeper.ok("drill", "run")
+    wait_for("protection", lambda: keeper.metric("protected") == 1)
+    wait_for("the diary to name both", lambda: any(request.body.count(b'"=drills/') == 2 for request in list(s3.requests) if "=verdicts/" in request.key))
+
+
+def test_the_daemon_follows_a_drill_with_the_kit_on_another_machine(tmp_path, adopt, cleanup):
+    site = Site(tmp_path, adopt).add_cluster("trade")
+    (config,) = site.keepers["trade"]
+    config.write_text(re.sub(r"(?m)^listen:.*\n", "", config.read_text()) + f"listen: 127.0.0.1:{rig.free_port()}\n")
+    daemon = cleanup.enter_context(rig.spawn([rig.KEEPER, "run", "--config", str(config)], env=site.env))
+    cleanup.callback(daemon.terminate)
+
+    def recorded():
+        status = site.run("status", "--config", config, "-o", "json", code=None).json[0]
+        return [risk for keeper in status.get("keepers", []) for risk in keeper.get("risks", [])], status.get("last_drill")
+
+    wait_for("its own drill", lambda: recorded()[1], seconds=120)
+    site.run("drill", "run", "--kit", site.kit, "--server", shutil.which("false"), code=UNPROVEN)
+    wait_for("the daemon's verdict", lambda: "the last drill failed" in str(recorded()[0]))
+
+
+def test_a_drill_on_an_idle_cluster_lost_nothing_and_bounds_the_worst_rpo(member, keeper):
+    old = int(member.put("/a", "1")["header"]["revision"])
+    member.put("/a", "2")
+    keeper.ok("backup")
+    assert [keeper.json("drill", "run", *flags)["rpo_seconds"] for flags in ([], ["--to", str(old)])] == [0, 0]
+    member.put("/a", "3")
+    unsaved = keeper.json("drill", "run")["rpo_seconds"]
+    assert 0 < unsaved <= keeper.json("report")["clusters"][0]["worst_rpo_seconds"] <= unsaved + 0.001
+
+
+def test_a_record_that_the_daemon_has_seen_is_missed(keeper, tmp_path):
+    keeper.start()
+    keeper.fails(UNPROVEN, "drill", "run", "--server", shutil.which("false"))
+    keeper.restore("latest", "restored")
+    recovery = keeper.state_dir / f"prod=recoveries/{time.strftime('%Y%m%dT%H%M%SZ', time.gmtime())}-token.json"
+    recovery.parent.mkdir()
+    (tmp_path / "recovery").write_text(json.dumps({"action": "repair", "began": rfc3339(time.time()), "passed": True, "loss": "none"}))
+    shutil.move(tmp_path / "recovery", recovery)
+    keeper.env = {**os.environ, "TMPDIR": str(tmp_path)}
+    elsewhere = (f"--store={keeper.store()}", f"--identity={keeper.recovery}", f"--trusted-signer={keeper.signer}")
+
+    def named():
+        records = [path for kind in ("drills", "recoveries", "audit") for path in keeper.objects(kind=f"prod={kind}")]
+        diary = keeper.objects(kind="prod=verdicts")[-1].read_text()
+        return len(records) == 3 and all(path.name in diary for path in records) and records
+
+    wait_for("the restore in the store", lambda: "restored revision" in keeper.plain("audit", *elsewhere).out, seconds=120)
+    records = wait_for("the diary", named, seconds=120)
+    keeper.stop()
+    for record in records:
+        shutil.move(record, tmp_path / "kept")
+        for command in ("report", "verify"):
+            run = keeper.plain(command, *elsewhere)
+            assert run.code == DAMAGED and record.name in run.out, run
+        assert keeper.plain("report", *elsewhere, "--since=3d", "--until=2d").code == (DAMAGED if "prod=audit" in record.parts else rig.OK)
+        shutil.copy(tmp_path / "kept", record)
+    keeper.ok("backup")  # a longer copy of the audit log takes the place of the one that is named
+    assert not records[-1].exists()
+    for command in ("report", "verify"):
+        assert keeper.plain(command, *elsewhere).code == rig.OK
+
+    records[0].unlink()
+    keeper.fails(DAMAGED, "verify")
+    keeper.ok("verify", "--acknowledge")
+    keeper.ok("verify")
+    assert "(incomplete)" in keeper.fails(DAMAGED, "report").out
+
+
+def test_a_restore_is_listed_once_and_before_a_store_has_it(keeper):
+    keeper.ok("backup")
+    keeper.restore("latest", "restored")
+
+    def actions():
+        return [one["action"] for one in keeper.json("report")["clusters"][0]["restores"]]
+
+    assert actions() == ["restore"]
+    keeper.ok("backup")
+    assert actions() == ["restore"]
+    shutil.move(keeper.state_dir / "audit.jsonl", keeper.folder / "log")  # and once under each of two writers
+    shutil.rmtree(keeper.state_dir)
+    keeper.state_dir.mkdir(0o700)
+    shutil.move(keeper.folder / "log", keeper.state_dir / "audit.jsonl")
+    keeper.ok("backup")
+    assert len(list((keeper.store() / "prod=audit").iterdir())) == 2 and actions() == ["restore"]
 
 
 def test_a_missing_part_of_the_audit_log_makes_it_incomplete(keeper):
     keeper.ok("backup")
     add_entries(keeper, 250, "filler", at=time.strftime("%Y-%m-%dT%H:%M:", time.gmtime(time.time() - 120)) + "{:02}.{:09}Z")
     keeper.ok("backup")
-    for part in keeper.objects(kind="prod=audit")[:2]:
-        shutil.move(part, keeper.folder / "kept")
+    parts = keeper.objects(kind="prod=audit")
+    followed = [part for part in parts if any(part.name[:33] in other.read_text() for other in parts if other != part)]
+    assert len(followed) == 2
+    for part in followed:
+        part.unlink()
+        assert part.name[:33] in keeper.fails(DAMAGED, "verify").out
         assert "(incomplete)" in keeper.fails(DAMAGED, "report").out
         assert "part of the audit log is missing" in keeper.fails(DAMAGED, "audit", "--stored").err
-        shutil.copy(keeper.folder / "kept", part)
+        keeper.ok("repair")
+        keeper.ok("verify")
     keeper.ok("report")
 
 
@@ -297,6 +415,9 @@ def test_records_are_kept_for_thirteen_months(new_rig):
     kept = live_for_a_moment(396) - expired
     live_for_a_moment(0)
     keeper.ok("prune", "--yes")
+    keeper.ok("prune", "--yes")
+    assert all(path.exists() for path in expired), "this is how a new keeper with a clock that is far ahead sees the others' records"
+    add_weekly_records(keeper)
     keeper.ok("prune", "--yes")
     assert len(expired) >= 3 and not any(path.exists() for path in expired)
     assert len(kept) >= 3 and all(path.exists() for path in kept)

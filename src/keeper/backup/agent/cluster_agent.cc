@@ -242,6 +242,7 @@ void ClusterAgent::Stop() {
 }
 
 AgentReport ClusterAgent::report() { return impl_->monitor.report(); }
+void ClusterAgent::RequestReading() { impl_->monitor.RequestReading(); }
 void ClusterAgent::SetHeartbeatProblem(std::string problem) {
   impl_->monitor.SetHeartbeatProblem(std::move(problem));
 }

@@ -60,6 +60,8 @@ class ClusterAgent {
 
   // Waits for neither the stores nor the cluster.
   AgentReport report();
+  // Something in the stores may change the verdict, so they are read again at once.
+  void RequestReading();
   // As Monitor::SetHeartbeatProblem.
   void SetHeartbeatProblem(std::string problem);
   const Context& context() const;

@@ -300,8 +300,13 @@ absl::StatusOr<StoreSummary> Monitor::stores() {
 
 bool Monitor::HasReadSince(base::Duration time) {
   const base::MutexLock lock(mutex_);
-  reading_wanted_since_ = time;
+  reading_wanted_since_ = std::max(time, reading_wanted_since_.value_or(time));
   return reading_began_ >= time;
+}
+
+void Monitor::RequestReading() {
+  const base::MutexLock lock(mutex_);
+  reading_wanted_since_ = context_.env.clock.Monotonic();
 }
 
 void Monitor::SetHeartbeatProblem(std::string problem) {

@@ -55,6 +55,8 @@ class Monitor {
   // Whether the last reading of the stores began after that time of the steady clock. If not, the
   // next step reads them.
   bool HasReadSince(base::Duration time);
+  // The next step reads the stores.
+  void RequestReading();
   void OnDrill(const DrillResult& result);
   // Why the heartbeat URL cannot be called; empty: it can.
   void SetHeartbeatProblem(std::string problem);

@@ -182,6 +182,10 @@ absl::StatusOr<VerifyResult> Verify(const Context& context, const VerifyRequest&
     for (repository::BadCopy& copy : repository::CheckSideRecords(backups, reachable))
       found.bad.push_back(std::move(copy));
   }
+  if (result.unreachable.empty()) {
+    for (repository::BadCopy& copy : repository::MissingSideRecords(backups))
+      found.bad.push_back(std::move(copy));
+  }
   RecordVerified(context, reachable, found);
   if (request.acknowledge) RETURN_IF_ERROR(AcknowledgeLosses(context, found, &backups));
 

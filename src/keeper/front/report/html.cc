@@ -47,13 +47,33 @@ double RpoBarHeight(base::Duration rpo) {
          std::log(kRpoSecondsMax / kRpoSecondsMin);
 }
 
+// Between two labels of the time axis: a round length, of which the period has 7 at most.
+base::Duration AxisStepOf(const Period& period) {
+  constexpr int64_t kSeconds[] = {1,   2,    5,    15,   30,    60,    120,  300,
+                                  900, 1800, 3600, 7200, 10800, 21600, 43200};
+  const base::Duration least = period.Length() / 7;
+  for (const int64_t seconds : kSeconds) {
+    if (std::chrono::seconds(seconds) >= least) return std::chrono::seconds(seconds);
+  }
+  return std::chrono::ceil<std::chrono::days>(least);
+}
+
+// A time of day has its date at midnight, and if it is the first.
+std::string AxisLabelOf(catalog::Time at, base::Duration step, bool first) {
+  const std::string whole = text::TimeText(at);
+  std::string date = whole.substr(0, 10);
+  if (step >= std::chrono::days(1)) return date;
+  const std::string time = whole.substr(11, step < std::chrono::minutes(1) ? 8 : 5);
+  return first || at % std::chrono::days(1) == base::Duration(0) ? date + " " + time : time;
+}
+
 class Chart {
  public:
   explicit Chart(const Period& period) : period_(period) {}
 
   std::string Of(const ClusterReport& cluster) && {
     const Protection& protection = cluster.protection;
-    AddAxes(protection.days);
+    AddAxes();
     AddBar("good", period_, kStripY, kStripHeight, "protected");
     for (const Period& time : protection.unknown)
       AddBar("unknown", time, kStripY, kStripHeight, "Unknown. " + PeriodText(time));
@@ -122,20 +142,21 @@ class Chart {
                         x2, y2);
   }
 
-  void AddAxes(const std::vector<Day>& days) {
+  void AddAxes() {
     AddLabel(kPlotLeft - 8, kStripY + kStripHeight / 2, "end", "State");
     for (const int64_t seconds : {1, 60, 3600, 86400}) {
       const double y = kRpoBottom - RpoBarHeight(std::chrono::seconds(seconds));
       AddLine(kPlotLeft, y, kPlotLeft + kPlotWidth, y);
       AddLabel(kPlotLeft - 8, y, "end", "RPO " + text::SpanText(std::chrono::seconds(seconds)));
     }
-    double free_from = 0;
-    for (const Day& day : days) {
-      const double x = XOf(day.period.from);
-      if (x < free_from || x > kPlotLeft + kPlotWidth - 60) continue;
+    const base::Duration step = AxisStepOf(period_);
+    const base::Duration round = std::min<base::Duration>(step, std::chrono::days(1));
+    const catalog::Time first = period_.from + (round - period_.from % round) % round;
+    for (catalog::Time at = first; at < period_.to; at += step) {
+      const double x = XOf(at);
       AddLine(x, kStripY + kStripHeight, x, kRpoBottom + 6);
-      AddLabel(x, kRpoBottom + 14, "start", DateText(day));
-      free_from = x + 110;
+      if (x < kPlotLeft + kPlotWidth - 50)
+        AddLabel(x, kRpoBottom + 14, "middle", AxisLabelOf(at, step, at == first));
     }
   }
 

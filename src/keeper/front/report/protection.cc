@@ -129,7 +129,11 @@ Protection ProtectionIn(const Period& period, const std::vector<repository::Keep
     out.days.back().period.to = part.to;
     AddPart(part, holding, &out);
   }
-  for (const Day& day : out.days) {
+  for (Day& day : out.days) {
+    for (const repository::RecordedDrill& drill : drills) {
+      if (day.period.from <= drill.began && drill.began < day.period.to)
+        day.worst_rpo = std::max(day.worst_rpo, drill.rpo);
+    }
     out.protected_for += day.protected_for;
     out.at_risk_for += day.at_risk_for;
     out.worst_rpo = std::max(out.worst_rpo, day.worst_rpo);

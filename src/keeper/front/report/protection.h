@@ -41,7 +41,8 @@ struct Day {
 
 struct Protection {
   base::Duration protected_for{0}, at_risk_for{0}, unknown_for{0};
-  // An upper bound: a diary has the worst RPO of up to a day, or of an hour at risk.
+  // An upper bound: a diary has the worst RPO of up to a day, or of an hour at risk. What a drill
+  // has measured counts too.
   std::optional<base::Duration> worst_rpo;
   base::Duration without_rpo_for{0};  // keepers reported, but none knew a restore point's age
   std::vector<TimeAtRisk> at_risk;    // in order, like the rest
@@ -49,8 +50,8 @@ struct Protection {
   std::vector<Day> days;
 };
 
-// A daemon learns of a drill that it did not run only when it next reads the stores. For so long, a
-// drill that failed counts by its own record.
+// A daemon learns of a drill that it did not run only from a store, which it may not reach. For so
+// long, a drill that failed counts by its own record.
 inline constexpr base::Duration kDrillLearnedWithin = std::chrono::minutes(20);
 
 // `drills` are in order, and may begin before the period.

@@ -14,6 +14,8 @@
 #include "config/units.h"
 #include "ops/each_cluster.h"
 #include "repository/audit_copies.h"
+#include "repository/kit_folder.h"
+#include "repository/named_records.h"
 #include "text/format.h"
 #include "text/times.h"
 
@@ -90,11 +92,9 @@ std::optional<Restoration> RecoveryOf(const nlohmann::json& fields, catalog::Tim
                                 TextField(fields, "source"));
   }
   // `rpo_seconds` includes the outage, in which nothing was written.
-  if (is("revisions_lost", 0)) {
+  if (is("loss", "none") || is("loss", "none_known")) {
     recovery.rpo.reset();
-    recovery.loss = is("loss_exact", true) ? "no loss" : "no known loss";
-  } else if (!recovery.rpo.has_value() && recovery.loss.empty()) {
-    recovery.loss = "no loss";
+    recovery.loss = is("loss", "none") ? "no loss" : "no known loss";
   }
   return recovery;
 }
@@ -122,16 +122,32 @@ std::vector<Restoration> RecoveriesIn(const repository::RecordSource& source, co
   return recoveries;
 }
 
-std::vector<Restoration> RestorationsIn(const repository::RecordSource& source,
+// Without a daemon, this host's entries reach the stores only with its next backup.
+void AddOwnRestores(const ops::Context& context, repository::StoredAudit* audit) {
+  const auto own = repository::ReadAuditLog(context.env, context.config);
+  if (!own.ok()) return context.messages.Warn(std::string(base::Message(own.status())));
+  for (const repository::AuditEntry& entry : own->entries) {
+    const auto is_it = [&](const repository::StoredAuditEntry& stored) {
+      return stored.entry.at == entry.at && stored.entry.restored.what == entry.restored.what;
+    };
+    if (!entry.restored.what.empty() && std::ranges::none_of(audit->entries, is_it))
+      audit->entries.push_back({.host = repository::HostName(), .entry = entry});
+  }
+}
+
+std::vector<Restoration> RestorationsIn(const ops::Context& context,
+                                        const repository::RecordSource& source,
                                         const Period& period, std::vector<absl::Status>* problems) {
   std::vector<Restoration> all = RecoveriesIn(source, period, problems);
-  const repository::StoredAudit audit =
+  repository::StoredAudit audit =
       repository::ReadAuditCopies(source, {.since = period.from, .only_restores = true});
+  AddOwnRestores(context, &audit);
   problems->insert(problems->end(), audit.failures.begin(), audit.failures.end());
   for (const repository::StoredAuditEntry& stored : audit.entries) {
     const repository::AuditEntry& entry = stored.entry;
     // A host's audit log covers all its clusters, and lies in the stores of each.
-    if (entry.restored.cluster != source.cluster) continue;
+    const std::string& of = entry.restored.cluster;
+    if (of != source.cluster && repository::OwnerOfBackups(of) != source.cluster) continue;
     const auto is_its_report = [&](const Restoration& one) {
       return one.rto.has_value() && IsIn({one.at, one.at + *one.rto + kAuditedWithin}, entry.at);
     };
@@ -166,7 +182,12 @@ ClusterReport ReportOf(const ops::Context& context, const Period& period) {
   const bool any_listed = verdicts.unlisted.size() < source->stores.size();
   if (any_listed) {
     out.drills = DrillsIn(*source, period, verdicts, &out.problems);
-    out.restorations = RestorationsIn(*source, period, &out.problems);
+    out.restorations = RestorationsIn(context, *source, period, &out.problems);
+    for (const std::string& name : repository::MissingRecords(
+             *source, verdicts.records, period.from, period.to, context.env.clock.Wall())) {
+      out.problems.push_back(
+          absl::DataLossError(name + ": a keeper has seen this record, and now it is missing"));
+    }
   }
   out.protection = ProtectionIn(period, verdicts.keepers, out.drills);
   std::erase_if(out.drills, [&](const auto& drill) { return !IsIn(period, drill.began); });

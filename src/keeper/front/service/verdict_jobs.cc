@@ -7,6 +7,7 @@
 #include "base/log.h"
 #include "base/status.h"
 #include "repository/verdict_recorder.h"
+#include "service/records_job.h"
 
 namespace service {
 namespace {
@@ -77,8 +78,10 @@ absl::StatusOr<std::function<void()>> AddVerdictJobs(agent::ClusterAgent& keeper
     note();
     return kNoteVerdictEvery;
   }});
-  for (const std::string& store : context.cluster.stores)
+  for (const std::string& store : context.cluster.stores) {
     keeper.AddJob(DeliveryJob(context, store, recorder, stopping));
+    keeper.AddJob(RecordsJob(keeper, store, recorder, stopping));
+  }
   return note;
 }
 

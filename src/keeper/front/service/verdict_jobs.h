@@ -10,9 +10,9 @@
 
 namespace service {
 
-// One job notes the verdict, and one for each store delivers it, so that a store that hangs delays
-// nothing else. `stopping` outlives them. The result notes the verdict at once. Call it last before
-// `stopping` is set, so that the record lasts until the stop.
+// One job notes the verdict. Each store has its own to deliver it and to watch for records, so that
+// one that hangs delays nothing else. `stopping` outlives them. The result notes the verdict at
+// once. Call it last before `stopping` is set, so that the record lasts until the stop.
 absl::StatusOr<std::function<void()>> AddVerdictJobs(agent::ClusterAgent& keeper,
                                                      const std::atomic<bool>& stopping);
 

@@ -34,8 +34,8 @@ std::string AuditFolder(const Repository& repository) {
 // "<writer>/<time>-<line>-<keys>.json", below AuditFolder.
 struct AuditCopyName {
   std::string writer;
-  std::string time;  // of the last entry; sorts as text
-  std::string line;  // 16 digits of that entry's digest, and so of the whole chain up to it
+  std::string time;  // the latest of its entries; sorts as text
+  std::string line;  // 16 digits of the last entry's digest, and so of the whole chain
   std::string keys;  // 8 digits of a digest of the signer and the recipients
 
   std::string Text() const { return fmt::format("{}/{}-{}-{}.json", writer, time, line, keys); }
@@ -78,7 +78,7 @@ class AuditCopier {
     for (std::span rest = Unexpired(others); !rest.empty();) {
       const auto entries = rest.first(std::min(rest.size(), kEntriesPerCopy));
       rest = rest.subspan(entries.size());
-      const AuditCopyName name = NameOf(entries.back());
+      const AuditCopyName name = NameOf(entries);
       const std::string text = name.Text();
       const std::string after = std::exchange(last, name.time + "-" + name.line);
       const bool stored =
@@ -97,26 +97,29 @@ class AuditCopier {
   }
 
  private:
-  // The copies before the first one that is stored have expired. Their dates would not tell: the
-  // clock may have been set back.
+  // Old copies before the first one that is stored have expired. Their dates alone would not tell:
+  // they stay as long as a snapshot from before them.
   std::span<const AuditEntry> Unexpired(const std::vector<AuditCopyName>& stored) const {
     std::set<std::string> lines;
     for (const AuditCopyName& name : stored) lines.insert(name.line);
     const std::span<const AuditEntry> all = log_.entries;
-    for (size_t i = 0; i < all.size(); ++i) {
-      if (lines.contains(all[i].sha256.substr(0, 16))) return all.subspan(i - i % kEntriesPerCopy);
+    const catalog::Time kept_from = repository_.env().clock.Wall() - kRecordsKeptFor;
+    for (size_t i = 0; i < all.size() && !lines.empty(); ++i) {
+      if (all[i].at >= kept_from || lines.contains(all[i].sha256.substr(0, 16)))
+        return all.subspan(i - i % kEntriesPerCopy);
     }
     return all;
   }
 
-  AuditCopyName NameOf(const AuditEntry& last) const {
+  AuditCopyName NameOf(std::span<const AuditEntry> entries) const {
     // With new keys everything is copied again.
     std::string keys = keys_.signing.verifying_key().ToString();
     for (const std::string& recipient : repository_.config().encryption.recipients)
       keys += recipient;
     return {.writer = writer_,
-            .time = base::CompactUtc(last.at),
-            .line = last.sha256.substr(0, 16),
+            // After a clock was set back, that is not the last one's.
+            .time = base::CompactUtc(std::ranges::max(entries, {}, &AuditEntry::at).at),
+            .line = entries.back().sha256.substr(0, 16),
             .keys = base::DigestToHex(base::Sha256(keys)).substr(0, 8)};
   }
 
@@ -259,8 +262,9 @@ StoredAudit ReadAuditCopies(const RecordSource& source, const AuditWanted& wante
     if (!entries.ok()) continue;
     for (StoredAuditEntry& stored : *entries) {
       const AuditEntry& entry = stored.entry;
+      // A state directory that was put back stores its log again, as another writer.
       const std::string identity =
-          fmt::format("{} {} {} {}", stored.writer, entry.at.count(), entry.command, entry.outcome);
+          fmt::format("{} {} {} {}", stored.host, entry.at.count(), entry.command, entry.outcome);
       if (seen.insert(identity).second) audit.entries.push_back(std::move(stored));
     }
   }
@@ -269,12 +273,22 @@ StoredAudit ReadAuditCopies(const RecordSource& source, const AuditWanted& wante
   }
   for (const std::string& removed : RemovedAuditCopies(records, wanted)) {
     audit.failures.push_back(absl::DataLossError(fmt::format(
-        "{}{}{}: this part of the audit log is missing; `backup` on its host stores it again",
+        "{}{}{}: this part of the audit log is missing; `repair` on its host stores it again",
         source.cluster, ledger::kAuditFolderEnding, removed)));
   }
   std::stable_sort(audit.entries.begin(), audit.entries.end(),
                    [](const auto& a, const auto& b) { return a.entry.at < b.entry.at; });
   return audit;
+}
+
+std::vector<std::string> MissingAuditCopies(const RecordSource& source) {
+  const Records records =
+      ReadRecords(source, ledger::kAuditFolderEnding, kAuditKind,
+                  [](const std::vector<std::string>& names) { return AuditCopiesOf(names, {}); });
+  std::vector<std::string> missing;
+  for (const std::string& removed : RemovedAuditCopies(records, {}))
+    missing.push_back(fmt::format("{}{}{}", source.cluster, ledger::kAuditFolderEnding, removed));
+  return missing;
 }
 
 }  // namespace repository

@@ -33,4 +33,8 @@ struct AuditWanted {
 };
 StoredAudit ReadAuditCopies(const RecordSource& source, const AuditWanted& wanted = {});
 
+// The copies that a later one follows and that no store has, by the beginnings of their whole
+// names. Needs no identity.
+std::vector<std::string> MissingAuditCopies(const RecordSource& source);
+
 }  // namespace repository

@@ -99,20 +99,46 @@ Records ReadRecordsOnce(const RecordSource& source, const std::string& prefix,
   return records;
 }
 
-absl::Status ExpireFolder(const Repository& backups, const OpenedStore& store,
-                          std::string_view folder, catalog::Time before) {
-  if (before <= catalog::Time(0)) return absl::OkStatus();
-  const std::string prefix = backups.cluster().name + std::string(folder);
-  const std::string kept_from = base::CompactUtc(before);
-  ASSIGN_OR_RETURN(const auto names, ListRecordNames(store, prefix, backups.Deadlines()));
-  std::vector<std::string> expired;
-  for (const std::string& name : names) {
-    const std::string file = base::BaseName(name);
-    // What has another form of name is not ours, and is left alone.
-    const bool dated = file.size() > 16 && file[8] == 'T' && file[15] == 'Z';
-    if (dated && file < kept_from) expired.push_back(prefix + name);
+// A week without any of the `dates` does not count: a clock that is ahead, perhaps since the
+// keeper's first start, makes everything old and leaves such weeks.
+catalog::Time RecordsKeptFrom(const std::set<std::string>& dates, catalog::Time now) {
+  constexpr base::Duration kWeek = std::chrono::days(7);
+  catalog::Time kept_from = now - kRecordsKeptFor;
+  for (catalog::Time end = now; end > kept_from && kept_from > catalog::Time(0); end -= kWeek) {
+    if (dates.lower_bound(base::CompactUtc(end - kWeek)) ==
+        dates.upper_bound(base::CompactUtc(end)))
+      kept_from -= kWeek;
   }
-  return DeleteRecords(backups, store.name, expired, {.kept_from = kept_from});
+  return std::max(kept_from, catalog::Time(0));
+}
+
+absl::Status ExpireInStore(const Repository& backups, const OpenedStore& store, catalog::Time now,
+                           catalog::Time oldest_snapshot) {
+  std::map<std::string_view, std::multimap<std::string, std::string>> folders;  // names by date
+  std::set<std::string> dates;
+  for (const std::string_view folder :
+       {ledger::kAuditFolderEnding, ledger::kVerdictsFolderEnding, ledger::kDrillsFolderEnding}) {
+    const std::string prefix = backups.cluster().name + std::string(folder);
+    ASSIGN_OR_RETURN(const auto names, ListRecordNames(store, prefix, backups.Deadlines()));
+    for (const std::string& name : names) {
+      const std::string file = base::BaseName(name);
+      // What has another form of name is not ours, and is left alone.
+      if (file.size() <= 16 || file[8] != 'T' || file[15] != 'Z') continue;
+      folders[folder].emplace(*dates.insert(file.substr(0, 16)).first, prefix + name);
+    }
+  }
+  const catalog::Time from = RecordsKeptFrom(dates, now);
+  absl::Status failure;
+  for (const auto& [folder, by_date] : folders) {
+    const std::string kept_from = base::CompactUtc(
+        folder == ledger::kAuditFolderEnding ? std::min(from, oldest_snapshot) : from);
+    std::vector<std::string> expired;
+    for (const auto& [date, name] : by_date) {
+      if (date < kept_from) expired.push_back(name);
+    }
+    failure.Update(DeleteRecords(backups, store.name, expired, {.kept_from = kept_from}));
+  }
+  return failure;
 }
 
 }  // namespace
@@ -194,17 +220,14 @@ absl::Status ExpireRecords(const Repository& loaded, catalog::Time now) {
   // A log that cannot be read may record an older snapshot.
   const ledger::Catalog& known = loaded.catalog();
   if (!known.findings.empty() || !known.unreadable.empty()) return absl::OkStatus();
-  const catalog::Time expired = now - kRecordsKeptFor;
-  catalog::Time audit_expired = expired;
+  catalog::Time oldest_snapshot = now;
   for (const catalog::Object& object : known.inventory.objects) {
     if (object.kind == catalog::Kind::kFull && !object.pruned)
-      audit_expired = std::min(audit_expired, object.first_seen.from);
+      oldest_snapshot = std::min(oldest_snapshot, object.first_seen.from);
   }
   absl::Status failure;
   for (const OpenedStore& store : loaded.stores()) {
-    absl::Status own = ExpireFolder(loaded, store, ledger::kAuditFolderEnding, audit_expired);
-    own.Update(ExpireFolder(loaded, store, ledger::kVerdictsFolderEnding, expired));
-    own.Update(ExpireFolder(loaded, store, ledger::kDrillsFolderEnding, expired));
+    const absl::Status own = ExpireInStore(loaded, store, now, oldest_snapshot);
     failure.Update(base::Annotate(own, "store " + store.name));
   }
   return failure;

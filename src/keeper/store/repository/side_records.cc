@@ -9,8 +9,11 @@
 #include "ledger/log_reader.h"
 #include "ledger/removal.h"
 #include "ledger/signed.h"
+#include "repository/audit_copies.h"
 #include "repository/dated_records.h"
+#include "repository/named_records.h"
 #include "repository/setup_records.h"
+#include "repository/verdicts.h"
 
 namespace repository {
 namespace {
@@ -118,6 +121,20 @@ std::vector<BadCopy> CheckSideRecords(const Repository& backups,
     }
   }
   return bad;
+}
+
+std::vector<BadCopy> MissingSideRecords(const Repository& loaded) {
+  const RecordSource source = RecordsOf(loaded);
+  const catalog::Time now = loaded.env().clock.Wall();
+  std::vector<std::string> names = MissingRecords(
+      source, ReadVerdicts(source, catalog::Time(0), now).records, catalog::Time(0), now, now);
+  for (std::string& name : MissingAuditCopies(source)) names.push_back(std::move(name));
+  std::vector<BadCopy> missing;
+  for (const std::string& name : names) {
+    for (const OpenedStore& store : source.stores)
+      missing.push_back({name, store.name, absl::NotFoundError("it is missing")});
+  }
+  return missing;
 }
 
 }  // namespace repository

@@ -21,4 +21,8 @@ uint64_t CopySideRecords(const Repository& backups,
 std::vector<BadCopy> CheckSideRecords(const Repository& backups,
                                       const std::vector<ledger::ReadableStore>& stores);
 
+// What a diary or a later copy of an audit log names, and no store has: once for each store.
+// Requires that all stores of `loaded` were read.
+std::vector<BadCopy> MissingSideRecords(const Repository& loaded);
+
 }  // namespace repository

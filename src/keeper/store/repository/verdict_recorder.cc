@@ -10,6 +10,7 @@
 #include "base/status.h"
 #include "ledger/json.h"
 #include "ledger/signed.h"
+#include "repository/named_records.h"
 
 namespace repository {
 namespace {
@@ -24,6 +25,8 @@ constexpr int kWritesOfCopyMax = 900;
 constexpr size_t kSpansOfDiaryMax = 128;
 constexpr size_t kCauseTextBytesMax = 1000;
 constexpr size_t kCausesMax = 32;
+// Keeps a diary below the size that a store replaces.
+constexpr size_t kRecordsOfDiaryMax = 4000;
 // A store that is down for longer than these last does not get the oldest.
 constexpr size_t kUndeliveredDiariesMax = 64;
 
@@ -124,6 +127,24 @@ void VerdictRecorder::Note(NotedVerdict verdict) {
     open_->failed_drills.push_back(*verdict.failed_drill);
   }
   for (auto& [name, target] : targets_) target.has_news = target.has_news || changed;
+  NameRecords();
+}
+
+void VerdictRecorder::NoteRecords(const std::string& store, const std::set<std::string>& names) {
+  const base::MutexLock lock(mutex_);
+  targets_.at(store).records.insert(names.begin(), names.end());
+  NameRecords();
+}
+
+void VerdictRecorder::NameRecords() {
+  if (open_ == nullptr) return;
+  for (auto& [store, target] : targets_) {
+    std::set<std::string>& named = entries_.rbegin()->second.records[store];
+    while (!target.records.empty() && named.size() < kRecordsOfDiaryMax) {
+      AddRecordName(target.records.extract(target.records.begin()).value(), &named);
+      target.has_news = true;
+    }
+  }
 }
 
 void VerdictRecorder::Stop() {
@@ -151,7 +172,9 @@ absl::Status VerdictRecorder::Deliver(const std::string& store,
       return absl::OkStatus();
     for (auto& [number, entry] : entries_) {
       const Copies& copies = entry.stores[store];
-      if (!copies.complete) works.push_back({number, entry.diary, copies, &entry.diary != open_});
+      if (copies.complete) continue;
+      works.push_back({number, entry.diary, copies, &entry.diary != open_});
+      works.back().diary.records = entry.records[store];
     }
     if (works.empty()) return absl::OkStatus();
     target.tried_at = now;

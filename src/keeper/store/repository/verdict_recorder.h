@@ -7,6 +7,7 @@
 #include <map>
 #include <memory>
 #include <optional>
+#include <set>
 #include <string>
 #include <vector>
 
@@ -38,6 +39,8 @@ class VerdictRecorder {
   // The verdict as it is now. Nothing is said of the time before a call that is some seconds
   // late: the daemon may have been frozen. A risk counts from the call before the one that has it.
   void Note(NotedVerdict verdict);
+  // The store has these records (named_records.h). Only its own copies of the diary name them.
+  void NoteRecords(const std::string& store, const std::set<std::string>& names);
   // The daemon ends. Later verdicts are ignored.
   void Stop();
   // Writes if that is due: after a change, or each kVerdictEvery. One caller for each store.
@@ -54,12 +57,14 @@ class VerdictRecorder {
   struct Entry {
     Diary diary;
     std::map<std::string, Copies> stores;
+    std::map<std::string, std::set<std::string>> records;  // by store
   };
   struct Target {
     std::shared_ptr<stores::Store> store;
     std::optional<base::Duration> tried_at;  // by the steady clock
     bool has_news = false;
     bool failing = false;
+    std::set<std::string> records;  // that no diary has yet
   };
 
   VerdictRecorder(const Repository& backups, std::string host, std::string writer, WriterKeys keys,
@@ -71,6 +76,7 @@ class VerdictRecorder {
         writer_(std::move(writer)) {}
 
   void Begin(catalog::Time from) ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
+  void NameRecords() ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
   absl::Status Write(const std::string& name, stores::Store& store, const Diary& diary, bool ended,
                      const ledger::NextDeadline& deadline, Copies* copies) const;
   absl::Status SaveUndelivered();

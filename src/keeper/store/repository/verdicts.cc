@@ -56,7 +56,8 @@ std::map<std::string, NamedVerdicts> SortVerdictNames(const std::vector<std::str
   return sorted;
 }
 
-absl::Status AddVerdictRecord(const Record& record, const ReaderKeys& keys, KeeperRecord* keeper) {
+absl::Status AddVerdictRecord(const Record& record, const ReaderKeys& keys, KeeperRecord* keeper,
+                              std::set<std::string>* named) {
   if (record.name.ends_with(kRetirementEnding)) {
     Retirement retirement;
     RETURN_IF_ERROR(ledger::ReadJsonLine(record.line, [&](ledger::Fields& in) {
@@ -66,6 +67,7 @@ absl::Status AddVerdictRecord(const Record& record, const ReaderKeys& keys, Keep
     return absl::OkStatus();
   }
   ASSIGN_OR_RETURN(Diary diary, DecodeDiary(record.line, keys));
+  named->insert(diary.records.begin(), diary.records.end());
   const auto same = std::ranges::find(keeper->diaries, diary.from(), &Diary::from);
   if (same == keeper->diaries.end()) {
     keeper->diaries.push_back(std::move(diary));
@@ -98,8 +100,8 @@ KeeperRecords ReadDiaries(const RecordSource& source,
   KeeperRecords out{.unlisted = records.unlisted};
   std::map<std::string, KeeperRecord> keepers;
   for (const Record& record : records.read) {
-    const absl::Status added =
-        AddVerdictRecord(record, source.keys, &keepers[record.name.substr(0, kWriterIdBytes)]);
+    const absl::Status added = AddVerdictRecord(
+        record, source.keys, &keepers[record.name.substr(0, kWriterIdBytes)], &out.records);
     if (!added.ok()) out.failures.push_back(base::Annotate(added, record.where));
   }
   for (const auto& [name, why] : records.unread) {
@@ -131,6 +133,7 @@ absl::StatusOr<nlohmann::json> EncodeDiary(const Diary& diary, const vault::Seal
   if (!diary.timeline.empty()) out["timeline"] = diary.timeline;
   if (diary.rpo.has_value()) out["rpo_ms"] = MillisecondsOf(*diary.rpo);
   if (diary.stopped) out["stopped"] = true;
+  if (!diary.records.empty()) out["records"] = diary.records;
   for (const FailedDrill& drill : diary.failed_drills) {
     out["failed_drills"].push_back(
         {{"began", base::Rfc3339(drill.began, 3)}, {"took_ms", MillisecondsOf(drill.took)}});
@@ -164,6 +167,7 @@ absl::StatusOr<Diary> DecodeDiary(std::string_view line, const ReaderKeys& keys)
     diary.timeline = in.Text("timeline", false);
     diary.rpo = ReadMilliseconds(in, "rpo_ms");
     diary.stopped = in.Flag("stopped", false);
+    diary.records = in.SetOfTexts("records", false);
     in.Objects("failed_drills", [&](ledger::Fields& drill) {
       diary.failed_drills.push_back(
           {drill.Moment("began"), ReadMilliseconds(drill, "took_ms").value_or(base::Duration(0))});
@@ -219,7 +223,9 @@ KeeperRecords ReadLastVerdicts(const RecordSource& source, catalog::Time now) {
 
 KeeperRecords ReadVerdicts(const RecordSource& source, catalog::Time since, catalog::Time until) {
   return ReadDiaries(source, [&](const NamedVerdicts& own, catalog::Time from) {
-    return from <= until && (from + kDiaryLastsMax >= since || IsLastDiaryBy(own, from, since));
+    // A daemon that was down names the records of the period only afterwards.
+    if (from > until) return own.diaries.upper_bound(until)->first == from;
+    return from + kDiaryLastsMax >= since || IsLastDiaryBy(own, from, since);
   });
 }
 

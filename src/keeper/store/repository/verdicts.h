@@ -8,6 +8,7 @@
 #include <chrono>
 #include <nlohmann/json_fwd.hpp>
 #include <optional>
+#include <set>
 #include <string>
 #include <string_view>
 #include <vector>
@@ -49,6 +50,7 @@ struct Diary {
   bool stopped = false;               // the daemon ended in order
   // One that crashed has left no other record.
   std::vector<FailedDrill> failed_drills;
+  std::set<std::string> records;  // first seen in the store of this copy; see named_records.h
 
   catalog::Time from() const { return spans.front().from; }
   catalog::Time to() const { return spans.back().to; }
@@ -79,10 +81,11 @@ struct KeeperRecords {
   std::vector<KeeperRecord> keepers;   // without those whose signer is not trusted
   std::vector<absl::Status> failures;  // for each diary that cannot be read
   std::vector<absl::Status> unlisted;  // as in Records
+  std::set<std::string> records;       // of all copies of the diaries
 };
 // What says how each keeper is now.
 KeeperRecords ReadLastVerdicts(const RecordSource& source, catalog::Time now);
-// The diaries of a period, and each keeper's last one before it.
+// The diaries of a period, and each keeper's last one before it and first one after it.
 KeeperRecords ReadVerdicts(const RecordSource& source, catalog::Time since, catalog::Time until);
 
 }  // namespace repository
