@@ -83,7 +83,9 @@ nlohmann::json ToJson(const Break& history_break) {
 changes::CommandTarget InTimeline(changes::CommandTarget target,
                                   const catalog::Inventory& inventory,
                                   const catalog::Timeline& timeline) {
-  if (timeline != catalog::TimelinesOf(inventory).back()) {
+  // Until a break is accepted, a revision that an earlier timeline has too is refused.
+  if (timeline != catalog::TimelinesOf(inventory).back() ||
+      catalog::IsUnaccepted(inventory, timeline)) {
     target.flags.insert(target.flags.end(), {"--timeline", timeline.Name()});
   }
   return target;
