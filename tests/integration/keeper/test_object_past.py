@@ -45,6 +45,18 @@ def test_any_version_is_shown_whole_or_against_any_other(new_rig):
     r.keeper.fails(USAGE, "history", "/a", "--show", "4")
 
 
+def test_an_annotation_with_the_data_of_another_version_is_hidden(new_rig):
+    r = new_rig("engram")
+    r.keeper.start()
+    for password, notes in (("hunter1", {"next": "hunter2"}), ("hunter2", {"previous": "hunter1", "meta.helm.sh/release-name": "shop-db"})):
+        last = Workload(r.client, 1).write([kube_object("Secret", "shop", "db", metadata={"annotations": notes}, data={"pw": b64(password)})])
+    r.keeper.archived(last)
+    name = ("secret/db", "-n", "shop")
+    for words in (("get", *name), ("history", *name), ("history", *name, "--diff"), ("changes", "--all")):
+        assert "hunter" not in r.keeper.ok(*words).out
+    assert "shop-db" in r.keeper.ok("get", *name).out
+
+
 def test_without_an_archive_a_deletion_has_an_interval_and_a_change_no_author(new_rig):
     r = new_rig("engram", segment=0)
     workload = Workload(r.client, 1)

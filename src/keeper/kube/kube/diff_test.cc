@@ -56,7 +56,7 @@ TEST(UnifiedDiff, ShowsHunksWithContext) {
 
 TEST(HideSecrets, HidesDataAndItsCopiesButShowsWhatChanged) {
   auto before = nlohmann::json::parse(R"({"apiVersion":"v1","kind":"Secret",
-      "data":{"a":"aHVudGVyMg==","b":"c2FtZQ=="},"metadata":{"annotations":{"team":"pay",
+      "data":{"a":"aHVudGVyMg==","b":"c2FtZQ=="},"metadata":{"annotations":{"helm.sh/hook":"test",
       "note":"is hunter2","kubectl.kubernetes.io/last-applied-configuration":"{\"hunter2\"}"}}})");
   nlohmann::json after = before;
   after["data"]["a"] = "bmV3ZXI=";
@@ -64,7 +64,7 @@ TEST(HideSecrets, HidesDataAndItsCopiesButShowsWhatChanged) {
   for (const char* secret : {"hunter2", "aHVudGVyMg", "bmV3ZXI", "c2FtZQ"}) {
     EXPECT_THAT(before.dump() + after.dump(), testing::Not(testing::HasSubstr(secret)));
   }
-  EXPECT_EQ(TextAt(after, "metadata.annotations.team"), "pay");
+  EXPECT_EQ(after["metadata"]["annotations"]["helm.sh/hook"], "test");
   EXPECT_EQ(Summary(Compare(before, after)), "data.a changed");
 
   nlohmann::json config_map = {{"apiVersion", "v1"}, {"kind", "ConfigMap"}, {"data", {{"a", "b"}}}};

@@ -10,12 +10,18 @@
 namespace kube {
 namespace {
 
-// Deployment tools keep a copy of the whole Secret in an annotation, each under a name of its own
-// and some compressed. So whatever is long enough for that is hidden.
-bool MayHoldData(const nlohmann::json& annotation, const nlohmann::json& secret) {
+// How the names of annotations begin whose writers put no data into them.
+constexpr std::string_view kHarmlessAnnotations[] = {"kubernetes.io/service-account.",
+                                                     "meta.helm.sh/", "helm.sh/",
+                                                     "cert-manager.io/", "argocd.argoproj.io/"};
+
+// Any other may hold the data of this version, or of an earlier or later one.
+bool MayHoldData(std::string_view name, const nlohmann::json& annotation,
+                 const nlohmann::json& secret) {
   constexpr size_t kHarmlessBytesMax = 64;
   constexpr size_t kTellingBytesMin = 4;
-  if (!annotation.is_string()) return true;
+  const auto begins_it = [&](std::string_view start) { return name.starts_with(start); };
+  if (!annotation.is_string() || std::ranges::none_of(kHarmlessAnnotations, begins_it)) return true;
   const auto& text = annotation.get_ref<const std::string&>();
   if (text.size() > kHarmlessBytesMax || text.starts_with('{')) return true;
   for (const nlohmann::json& value : At(secret, "data")) {
@@ -45,7 +51,7 @@ void AddSensitive(const nlohmann::json& object, std::vector<Pointer>* places) {
   const nlohmann::json& annotations = At(object, "metadata.annotations");
   if (!annotations.is_object()) return;
   for (auto value = annotations.begin(); value != annotations.end(); ++value) {
-    if (MayHoldData(*value, object)) {
+    if (MayHoldData(value.key(), *value, object)) {
       places->push_back(Pointer("/metadata/annotations") / value.key());
     }
   }
