@@ -83,9 +83,11 @@ class Unmaker {
       return before;
     }
     if (std::optional<Json> list = NamedList(path, field)) return *std::move(list);
-    // The change added or removed a map, and a later one wrote into it. An item keeps its name.
-    if (!is_item && current.is_object() &&
-        (before.is_null() ? after.is_object() : before.is_object() && after.is_null())) {
+    // The change added or removed a map, and a later one wrote into it. An item keeps its name, and
+    // an empty map is a value.
+    const Json& written = before.is_null() ? after : before;
+    if (!is_item && (before.is_null() || after.is_null()) && current.is_object() &&
+        written.is_object() && !written.empty()) {
       return Map(path, field);
     }
     // Every `kubectl apply` rewrites it.

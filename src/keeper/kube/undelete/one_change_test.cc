@@ -67,6 +67,8 @@ TEST(UnmakeChange, NamesWhatALaterChangeTouched) {
               ElementsAre("args"));
   EXPECT_THAT(touched("{}", R"({"probe": {"x": 1}})", R"({"probe": {"x": 2, "y": 1}})"),
               ElementsAre("probe.x"));
+  EXPECT_THAT(touched("{}", R"({"m": {}})", R"({"m": {"x": 1}})"), ElementsAre("m"));
+  EXPECT_THAT(touched(R"({"m": {}})", "{}", R"({"m": {"x": 1}})"), ElementsAre("m"));
   EXPECT_THAT(touched(R"({"probe": {"x": 1, "y": 1}})", R"({"probe": {"y": 1}})", "{}"),
               ElementsAre("probe"));
   EXPECT_THAT(touched("{}", R"({"l": [{"name": "a"}]})", R"({"l": [{"name": "a", "v": 1}]})"),
