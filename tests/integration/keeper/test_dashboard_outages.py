@@ -164,7 +164,8 @@ def test_without_a_configuration_what_was_not_asked_is_unknown(site, open_tab, c
     assert not re.search(r"at risk|--endpoints|\bOff\b|Not yet|Overdue", text) and re.search(r"Next snapshot\s+Unknown", text), text
     assert re.search(r"Retention\s+Unknown", text) and re.search(r"Drill\s+✓ OK", text), text
     fleet = open_tab(url, "", token)
-    fleet.shows("prod is protected")
+    for shown in (text, fleet.shows("prod is protected")):
+        assert "As the keepers reported at" in shown and "RPO as reported" in shown and not re.search("Checked|RPO now", shown), shown
 
     keeper.stop()
     shutil.rmtree(keeper.store() / "prod=verdicts")  # as if only `backup` had run

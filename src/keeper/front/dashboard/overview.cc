@@ -109,6 +109,12 @@ nlohmann::json OverviewJson(const config::Cluster& cluster, const catalog::Inven
                                   {"otherwise", status.remedies[i]}});
     }
   }
+  std::optional<catalog::Time> reported;
+  for (const agent::KeeperState& keeper : status.stores.keepers) {
+    if (status.verdict.by_keepers && keeper.Runs())
+      reported = std::max(keeper.at, reported.value_or(keeper.at));
+  }
+  if (reported.has_value()) out["reported"] = base::Rfc3339(*reported);
   for (const Day& day : RecentDays(inventory, status.now)) {
     out["days"].push_back({{"date", base::Rfc3339(day.start).substr(0, 10)}, {"state", day.state}});
   }

@@ -3,7 +3,7 @@ import {pause} from './api.js';
 import {alarmsAndRisks, warningsBanner} from './banners.js';
 import {chart, colour} from './charts.js';
 import {badge, choice, command, facts, failure, field, fill, h, headline, link, loading, refill, show, table, warnings} from './dom.js';
-import {STATES, overviewFacts, stateOf} from './fleet.js';
+import {STATES, checkedText, overviewFacts, stateOf} from './fleet.js';
 import {MINUTE, countText, isoTime, parseTime, plural, sizeText, timeText} from './format.js';
 import {showJobs, showMembers} from './cards.js';
 import {RENEW_EVERY, keepCurrent} from './live.js';
@@ -156,7 +156,7 @@ function summaryContent(cluster, {value, error}) {
   const overview = value?.result, state = stateOf(overview);
   const [tone, , title] = STATES[state];
   if (error) return [headline(tone, title(cluster)), failure(error)];
-  const checked = `Checked ${timeText(parseTime(overview.now))} UTC.${state === 'unasked' ? ' The cluster itself was not asked.' : ''}`;
+  const checked = `${checkedText([overview], parseTime(overview.now))}${state === 'unasked' ? ' The cluster itself was not asked.' : ''}`;
   return [h('.verdict', headline(tone, title(cluster, 'is'), checked), overviewFacts(overview)), alarmsAndRisks(cluster, overview), warningsBanner(value.warnings)];
 }
 

@@ -21,13 +21,19 @@ export function stateOf(overview) {
   return overview.status.protected ? 'protected' : overview.risks.length > 0 ? 'risk' : 'unasked';
 }
 
+// A verdict that the keepers have recorded is as old as that record.
+export function checkedText(overviews, now) {
+  const reported = overviews.filter((overview) => overview?.reported).map((overview) => parseTime(overview.reported));
+  return reported.length > 0 ? `As the keepers reported at ${timeText(Math.min(...reported))} UTC.` : `Checked ${timeText(now)} UTC.`;
+}
+
 export function overviewFacts(overview) {
   const now = parseTime(overview.now);
-  const {status, last_drill: drill, last_snapshot: last, next_snapshot: next, stores, unknown} = overview;
+  const {status, last_drill: drill, last_snapshot: last, next_snapshot: next, stores, unknown, reported} = overview;
   const untilNext = next && parseTime(next) - now;
   const faulty = stores.filter((store) => store.state !== 'ok');
   return facts(
-    ['RPO now', status.rpo_seconds === undefined ? 'Unknown' : spanText(status.rpo_seconds), 'would be lost'],
+    [reported ? 'RPO as reported' : 'RPO now', status.rpo_seconds === undefined ? 'Unknown' : spanText(status.rpo_seconds), reported ? agoText(parseTime(reported), now) : 'would be lost'],
     ['RTO at last drill', drill ? (drill.passed ? spanText(drill.rto_seconds) : 'Failed') : unknown.includes('last_drill') ? 'Unknown' : 'No drill yet',
       drill && !drill.passed ? agoText(parseTime(drill.began), now) : status.proof],
     ['Next snapshot', !next ? 'Unknown' : untilNext > 0 ? `in ${roughText(untilNext)}` : untilNext > -5 * MINUTE ? 'Due now' : 'Overdue',
@@ -66,7 +72,7 @@ function cardContent(cluster, {overview, error}) {
 function verdict(clusters, reports) {
   const named = (test) => clusters.filter((name) => reports.has(name) && test(reports.get(name).overview));
   const deleted = named((overview) => overview?.status.mass_deletions?.length);
-  const checked = `Checked ${timeText(Date.now())} UTC.`;
+  const checked = checkedText([...reports.values()].map((report) => report.overview), Date.now());
   const deletions = deleted.length > 0 ? `Mass deletion in ${deleted.join(', ')}. ` : '';
   for (const state of ['risk', 'unknown', 'unasked']) {
     const [tone, , title] = STATES[state];
