@@ -136,20 +136,54 @@ std::vector<std::string> AuditedClusters(const Invocation& invocation, const Ses
 }
 
 absl::Status WriteAudit(const Audited& audited, const std::string& outcome) {
-  RETURN_IF_ERROR(repository::Audit(audited.env, audited.config, audited.command, outcome,
-                                    outcome.empty() ? repository::Restored() : audited.restored));
+  RETURN_IF_ERROR(
+      repository::Audit(audited.env, audited.config, audited.command, outcome, audited.restored));
   return audited.of_kit != nullptr ? audited.of_kit->Store() : absl::OkStatus();
 }
 
+// With the flags that the environment has set. A text from there may be a secret, so only those
+// that select what is read or restored come with it.
+std::string AuditedCommand(const Invocation& invocation) {
+  constexpr std::string_view kShown[] = {
+      "at",      "to",        "since",  "until", "timeline", "release", "selector",
+      "exclude", "namespace", "prefix", "show",  "data-dir", "context", "into-namespace"};
+  std::string command;
+  for (const std::string& word : invocation.arguments)
+    command += (command.empty() ? "" : " ") + word;
+  for (const FlagSpec* spec : invocation.flags->specs()) {
+    const std::string name = EnvironmentName(spec->name);
+    const char* value = invocation.flags->Changed(spec->name) ? nullptr : FlagVariable(name);
+    if (value == nullptr) continue;
+    const bool is_text = spec->type == FlagType::kString || spec->type == FlagType::kStringList;
+    const bool shown = !is_text || std::ranges::count(kShown, spec->name) > 0;
+    command += fmt::format(" --{}={}", spec->name, shown ? value : "$" + name);
+  }
+  return command;
+}
+
+bool HasSwitch(const Session& session, std::string_view flag) {
+  return session.flags().Find(flag) != nullptr && session.flags().Bool(flag);
+}
+
+// Whether the command sets out to restore. Its first entry says so, since it may have no last one.
+bool IsRestoring(const Invocation& invocation, const Session& session) {
+  const std::string_view name = invocation.command->name;
+  if (name == "recover") {
+    return !HasSwitch(session, "check") && !HasSwitch(session, "history") &&
+           !HasSwitch(session, "rehearsal");
+  }
+  return name == "restore" || name == "apply" || (name == "undelete" && HasSwitch(session, "yes"));
+}
+
 absl::Status BeginAudited(const Invocation& invocation, const Session& session) {
-  Audited audited{
-      session.env, session.config, "", {.action = std::string(invocation.command->name)}, nullptr};
-  for (const std::string& word : invocation.arguments) {
-    audited.command += (audited.command.empty() ? "" : " ") + word;
+  Audited audited{session.env, session.config, AuditedCommand(invocation), {}, nullptr};
+  if (const auto clusters = AuditedClusters(invocation, session);
+      IsRestoring(invocation, session) && !clusters.empty()) {
+    audited.restored = {.cluster = clusters.front(),
+                        .action = std::string(invocation.command->name)};
   }
   if (HasNoConfigFile(invocation)) {
-    const bool rehearses =
-        session.flags().Find("rehearsal") != nullptr && session.flags().Bool("rehearsal");
+    const bool rehearses = HasSwitch(session, "rehearsal");
     if (session.config.kit_file.empty() || rehearses || session.flags().Bool("include-deleted"))
       return absl::OkStatus();
     ASSIGN_OR_RETURN(audited.of_kit, ops::KitAudit::Open(session.env, session.config,

@@ -92,9 +92,9 @@ class PastFleet:
         self.tell(keeper, "retire", last=self.time(keeper.last))
         keeper.expected = False
 
-    def drill(self, cluster, passed, rto, rpo):
+    def drill(self, cluster, passed, rto, rpo, of_keepers=None):
         self.tell(self.keepers[cluster][0], "drill", passed=passed, rto=rto, rpo=rpo, revision=1000 + self.now)
-        self.drills[cluster].append((self.time(self.now), passed, rto, rpo))
+        self.drills[cluster].append((self.time(self.now), passed, rto, of_keepers or rpo))
 
     def live(self):
         with rig.spawn([str(rig.ROOT / "build/release/bin/engram_past_writer")], stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True) as self.writer:

@@ -143,6 +143,15 @@ def test_the_last_release_ignores_the_copies(keeper, monkeypatch, tmp_path):
     assert before and {path: path.read_bytes() for path in copies(keeper)} == before
 
 
+def test_it_has_the_flags_that_the_environment_set(keeper):
+    keeper.ok("backup")
+    keeper.env = {**os.environ, "ENGRAM_KEEPER_SHOW_SECRETS": "true", "ENGRAM_KEEPER_AT": "latest", "ENGRAM_KEEPER_ETCD_PREFIX": "/private"}
+    keeper.ok("export")
+    keeper.env = None
+    words = set(keeper.json("audit")[-1]["command"].split())
+    assert words >= {"export", "--show-secrets=true", "--at=latest", "--etcd-prefix=$ENGRAM_KEEPER_ETCD_PREFIX"}
+
+
 def test_it_names_the_user_behind_sudo_and_the_revision_that_was_restored(member, keeper):
     revision = int(member.put("/a", "1")["header"]["revision"])
     keeper.ok("backup")

@@ -18,6 +18,7 @@ from past_fleet import AT_RISK, DAY, HOUR, PROTECTED, UNKNOWN, PastFleet, rfc333
 from rig import DAMAGED, KEY, UNPROVEN, UNREACHABLE, USAGE, wait_for
 from test_audit_copies import add_entries, add_weekly_records
 from test_clocks import Clock
+from test_membership import share_store
 from versitygw import Versitygw
 
 CLUSTERS = ("prod-trade", "prod-search", "prod-ops")
@@ -39,7 +40,8 @@ def write_past(folder, root, days):
     at(3 * DAY + 11, say, ops, rpo=9)
     for day in range(4, days, 7):
         for cluster in CLUSTERS:
-            at(day * DAY + 3 * HOUR, fleet.drill, cluster, True, rto=draw.randrange(20, 90), rpo=draw.randrange(1, 9))
+            at(day * DAY + 3 * HOUR, fleet.drill, cluster, True, rto=draw.randrange(20, 90), rpo=draw.randrange(1, 3))
+    at(5 * DAY + 9, fleet.drill, "prod-ops", True, rto=30, rpo=50, of_keepers=9)  # it could not ask the cluster
 
     # The store is away for a night, in which a keeper restarts: it delivers the night's verdicts afterwards.
     away = root / "away"
@@ -55,7 +57,7 @@ def write_past(folder, root, days):
     at(17 * DAY + 601, fleet.tell, trade[1], "restore", cluster="another", action="restore", restored="revision 8", command="restore another")
 
     # A drill fails until a person fixes it. Later a node goes for good.
-    at(20 * DAY + 5, fleet.drill, "prod-search", False, rto=11, rpo=3)
+    at(20 * DAY + 5, fleet.drill, "prod-search", False, rto=11, rpo=2)
     at(20 * DAY + 5, say, search, {"drill_failed": "the last drill failed"})
     at(21 * DAY + 500, fleet.drill, "prod-search", True, rto=40, rpo=2)
     at(21 * DAY + 501, say, search)
@@ -345,7 +347,8 @@ def test_a_record_that_the_daemon_has_seen_is_missed(keeper, tmp_path):
         for command in ("report", "verify"):
             run = keeper.plain(command, *elsewhere)
             assert run.code == DAMAGED and record.name in run.out, run
-        assert keeper.plain("report", *elsewhere, "--since=3d", "--until=2d").code == (DAMAGED if "prod=audit" in record.parts else rig.OK)
+        for words in (["report", "--since=3d", "--until=2d"], ["audit"]):
+            assert keeper.plain(*words, *elsewhere).code == (DAMAGED if "prod=audit" in record.parts else rig.OK)
         shutil.copy(tmp_path / "kept", record)
     keeper.ok("backup")  # a longer copy of the audit log takes the place of the one that is named
     assert not records[-1].exists()
@@ -375,6 +378,41 @@ def test_a_restore_is_listed_once_and_before_a_store_has_it(keeper):
     shutil.move(keeper.folder / "log", keeper.state_dir / "audit.jsonl")
     keeper.ok("backup")
     assert len(list((keeper.store() / "prod=audit").iterdir())) == 2 and actions() == ["restore"]
+
+
+def test_the_verdicts_of_another_keeper_are_missed(member, keeper, new_keeper):
+    other = new_keeper([member])
+    share_store(keeper, other)
+    other.start()
+    (theirs,) = wait_for("its diary", lambda: {path.parent for path in keeper.objects(kind="prod=verdicts")})
+    other.stop()
+    keeper.start()
+    wait_for("a diary that names it", lambda: any(
+        f"=verdicts/{theirs.name}/" in path.read_text() for path in keeper.objects(kind="prod=verdicts") if path.parent != theirs))
+    keeper.stop()
+    keeper.ok("report")
+    shutil.rmtree(theirs)
+    for command in ("report", "verify"):
+        assert theirs.name in keeper.fails(DAMAGED, command).out
+
+
+def test_a_command_that_was_interrupted_or_left_a_recovery_half_done_is_listed(new_fake_kube):
+    kube = new_fake_kube()
+    keeper = kube.keeper
+    kube.add("Secret", "db", data={})
+    kube.archive()
+    os.mkfifo(pipe := keeper.folder / "kubeconfig")
+    undelete = keeper.begin("undelete", "secret/db", "-n", "shop", "--at", "latest", "--kubeconfig", str(pipe), "--yes")
+    with open(pipe, "w"):
+        undelete.kill()
+        undelete.communicate()
+    keeper.ok("undelete", "secret/db", "-n", "shop", "--at", "latest")
+    keeper.fails(USAGE, "recover", "--check", "--history")
+    keeper.fails(USAGE, "recover", "--unproven")
+    failed = keeper.run("recover", "--yes", "--ssh", shutil.which("false"))
+    assert failed.code not in (rig.OK, USAGE), failed
+    assert [(one["action"], one["succeeded"], "unfinished" in one) for one in keeper.json("report")["clusters"][0]["restores"]] == [
+        ("undelete", False, True), ("recover", False, False)]
 
 
 def test_a_missing_part_of_the_audit_log_makes_it_incomplete(keeper):

@@ -1,10 +1,13 @@
 #include "ops/audit.h"
 
 #include <nlohmann/json.hpp>
+#include <set>
 
 #include "base/status.h"
 #include "base/time_text.h"
 #include "ops/error.h"
+#include "repository/named_records.h"
+#include "repository/verdicts.h"
 
 namespace ops {
 namespace {
@@ -37,7 +40,16 @@ absl::StatusOr<StoredAuditResult> StoredAudit(const Context& context) {
       repository::Repository::Of(context.env, context.config, context.cluster),
       context.trust_any_signer);
   if (!source.ok()) return WithExit(kKey, source.status());
+  const catalog::Time now = context.env.clock.Wall();
+  std::set<std::string> named = repository::ReadVerdicts(*source, catalog::Time(0), now).records;
+  std::erase_if(
+      named, [](const std::string& name) { return !name.starts_with(ledger::kAuditFolderEnding); });
   repository::StoredAudit stored = repository::ReadAuditCopies(*source);
+  for (const std::string& name :
+       repository::MissingRecords(*source, named, catalog::Time(0), now, now)) {
+    stored.failures.push_back(
+        absl::DataLossError(name + ": this part of the audit log is missing"));
+  }
   StoredAuditResult result{.entries = std::move(stored.entries)};
   for (const absl::Status& failure : stored.failures) {
     if (!result.outcome.ok()) context.messages.Warn(std::string(base::Message(failure)));

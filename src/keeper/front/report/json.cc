@@ -55,6 +55,7 @@ json RestorationJson(const Restoration& one) {
               {"who", one.who},
               {"restored", one.what},
               {"succeeded", one.succeeded}};
+  if (!one.ended) out["unfinished"] = true;
   if (!one.command.empty()) out["command"] = one.command;
   if (!one.loss.empty()) out["lost"] = one.loss;
   PutSeconds("rto_seconds", one.rto, &out);

@@ -23,8 +23,8 @@ namespace report {
 namespace {
 
 constexpr base::Duration kPeriodMax = std::chrono::days(3653);
-// A command's audit entry follows the end of its recovery within so long.
-constexpr base::Duration kAuditedWithin = std::chrono::minutes(10);
+// A recovery begins within so long after its command, whose end may not be recorded.
+constexpr base::Duration kReportedWithin = std::chrono::minutes(10);
 
 // A drill that began before the period may fail within it.
 constexpr base::Duration kDrillLastsMax = std::chrono::hours(24);
@@ -39,6 +39,20 @@ absl::StatusOr<catalog::Time> ParseBound(std::string_view flag, const std::strin
   return *time;
 }
 
+// A drill's RPO and a keeper's are bounds of the same thing. One that could not ask an idle cluster
+// has the looser one.
+void TightenRpo(const repository::KeeperRecords& verdicts, repository::RecordedDrill* drill) {
+  for (const repository::KeeperRecord& keeper : verdicts.keepers) {
+    for (const repository::Diary& diary : keeper.diaries) {
+      if (drill->began < diary.from() || drill->began > diary.to()) continue;
+      for (const repository::VerdictSpan& span : diary.spans) {
+        if (span.worst_rpo.has_value() && span.from <= drill->began && drill->began <= span.to)
+          drill->rpo = std::min(drill->rpo, span.worst_rpo);
+      }
+    }
+  }
+}
+
 // Also some outside the period.
 std::vector<repository::RecordedDrill> DrillsIn(const repository::RecordSource& source,
                                                 const Period& period,
@@ -46,6 +60,7 @@ std::vector<repository::RecordedDrill> DrillsIn(const repository::RecordSource& 
                                                 std::vector<absl::Status>* problems) {
   std::vector<repository::RecordedDrill> drills = repository::ReadDrills(
       source, std::max(period.from - kDrillLastsMax, catalog::Time(0)), period.to, problems);
+  for (repository::RecordedDrill& drill : drills) TightenRpo(verdicts, &drill);
   std::vector<repository::FailedDrill> failed;
   for (const repository::KeeperRecord& keeper : verdicts.keepers) {
     for (const repository::Diary& diary : keeper.diaries)
@@ -128,11 +143,36 @@ void AddOwnRestores(const ops::Context& context, repository::StoredAudit* audit)
   if (!own.ok()) return context.messages.Warn(std::string(base::Message(own.status())));
   for (const repository::AuditEntry& entry : own->entries) {
     const auto is_it = [&](const repository::StoredAuditEntry& stored) {
-      return stored.entry.at == entry.at && stored.entry.restored.what == entry.restored.what;
+      return stored.entry.at == entry.at && stored.entry.command == entry.command;
     };
-    if (!entry.restored.what.empty() && std::ranges::none_of(audit->entries, is_it))
+    if (!entry.restored.action.empty() && std::ranges::none_of(audit->entries, is_it))
       audit->entries.push_back({.host = repository::HostName(), .entry = entry});
   }
+}
+
+// One run of a command that sets out to restore.
+struct AuditedRun {
+  catalog::Time began{0};
+  const repository::StoredAuditEntry* last = nullptr;  // its end, or else its beginning
+};
+
+std::vector<AuditedRun> RunsIn(const repository::StoredAudit& audit, const std::string& cluster) {
+  std::vector<AuditedRun> runs;
+  for (const repository::StoredAuditEntry& stored : audit.entries) {
+    // A host's audit log covers all its clusters, and lies in the stores of each.
+    const std::string& of = stored.entry.restored.cluster;
+    if (of != cluster && repository::OwnerOfBackups(of) != cluster) continue;
+    const auto open = std::find_if(runs.rbegin(), runs.rend(), [&](const AuditedRun& run) {
+      return run.last->entry.outcome.empty() && run.last->entry.command == stored.entry.command &&
+             run.last->entry.who == stored.entry.who;
+    });
+    if (stored.entry.outcome.empty() || open == runs.rend()) {
+      runs.push_back({stored.entry.at, &stored});
+    } else {
+      open->last = &stored;
+    }
+  }
+  return runs;
 }
 
 std::vector<Restoration> RestorationsIn(const ops::Context& context,
@@ -143,21 +183,31 @@ std::vector<Restoration> RestorationsIn(const ops::Context& context,
       repository::ReadAuditCopies(source, {.since = period.from, .only_restores = true});
   AddOwnRestores(context, &audit);
   problems->insert(problems->end(), audit.failures.begin(), audit.failures.end());
-  for (const repository::StoredAuditEntry& stored : audit.entries) {
-    const repository::AuditEntry& entry = stored.entry;
-    // A host's audit log covers all its clusters, and lies in the stores of each.
-    const std::string& of = entry.restored.cluster;
-    if (of != source.cluster && repository::OwnerOfBackups(of) != source.cluster) continue;
-    const auto is_its_report = [&](const Restoration& one) {
-      return one.rto.has_value() && IsIn({one.at, one.at + *one.rto + kAuditedWithin}, entry.at);
+  const std::vector<Restoration> reported = all;
+  for (const AuditedRun& run : RunsIn(audit, source.cluster)) {
+    const repository::AuditEntry& entry = run.last->entry;
+    const bool recovers = entry.restored.action == "recover";
+    const auto is_its_report = [&](const Restoration& told) {
+      return told.at <= entry.at + (entry.outcome.empty() ? kReportedWithin : base::Duration(0)) &&
+             told.at + told.rto.value_or(base::Duration(0)) >= run.began;
     };
-    if (entry.restored.action == "recover" && std::ranges::any_of(all, is_its_report)) continue;
-    all.push_back({.at = entry.at,
-                   .action = entry.restored.action,
-                   .who = fmt::format("{} on {}", entry.who, stored.host),
-                   .what = entry.restored.what,
-                   .command = entry.command,
-                   .succeeded = entry.outcome == repository::OutcomeOf(0)});
+    if (recovers && std::ranges::any_of(reported, is_its_report)) continue;
+    Restoration one{.at = entry.at,
+                    .action = entry.restored.action,
+                    .who = fmt::format("{} on {}", entry.who, run.last->host),
+                    .what = entry.restored.what,
+                    .command = entry.command,
+                    .succeeded = entry.outcome == repository::OutcomeOf(0),
+                    .ended = !entry.outcome.empty()};
+    if (!one.ended) {
+      one.what = "unknown: it was interrupted, or still runs";
+    } else if (one.what.empty()) {
+      // The other commands say what they have changed even if they fail.
+      if (!recovers || one.succeeded || entry.outcome == repository::OutcomeOf(ops::kUsage))
+        continue;
+      one.what = fmt::format("unknown: {}, perhaps after members were changed", entry.outcome);
+    }
+    all.push_back(std::move(one));
   }
   std::erase_if(all, [&](const Restoration& one) { return !IsIn(period, one.at); });
   std::ranges::stable_sort(all, {}, &Restoration::at);

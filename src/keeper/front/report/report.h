@@ -23,6 +23,7 @@ struct Restoration {
   std::string what;
   std::string command;  // empty: not recorded
   bool succeeded = false;
+  bool ended = true;  // false: no end is recorded
   // Of a recovery.
   std::optional<base::Duration> rto;
   std::optional<base::Duration> rpo;  // none unless writes were, or may have been, lost

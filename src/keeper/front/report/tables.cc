@@ -92,7 +92,8 @@ Table RestorationsTable(const ClusterReport& cluster) {
     if (one.rto.has_value()) details.push_back("RTO " + text::SpanText(*one.rto));
     if (one.rpo.has_value()) details.push_back("RPO at most " + OptionalLengthText(one.rpo));
     if (!one.loss.empty()) details.push_back((one.rpo.has_value() ? "lost: " : "") + one.loss);
-    table.rows.push_back({text::TimeText(one.at), one.action, one.succeeded ? "done" : "FAILED",
+    const char* const result = one.succeeded ? "done" : "FAILED";
+    table.rows.push_back({text::TimeText(one.at), one.action, one.ended ? result : "unknown",
                           one.who, one.what, fmt::format("{}", fmt::join(details, "; "))});
   }
   return table;

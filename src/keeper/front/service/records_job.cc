@@ -71,7 +71,8 @@ class RecordsWatch {
     if (!names.ok()) return;
 
     std::set<std::string> added = *names;
-    if (folder->listed.has_value()) {
+    // A silent keeper's last diary matters for as long as it is silent, so each diary names it.
+    if (folder->listed.has_value() && folder->name != ledger::kVerdictsFolderEnding) {
       std::erase_if(added, [&](const std::string& one) { return folder->listed->contains(one); });
     }
     // Before the first listing, the daemon had just begun to read the stores.

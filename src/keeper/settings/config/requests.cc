@@ -22,7 +22,7 @@ MonthlyRequests RequestsOfKeeper(const Policy& policy, bool first) {
     month.reads += times * reads;
   };
   add(minutes(1), 4, 3);   // the log, its head, the verdict, and a look for drills
-  add(minutes(10), 2, 0);  // a look for recoveries and audit entries
+  add(minutes(10), 3, 0);  // a look for the other records
   add(policy.full_every, 8, 6);
   // Reading the catalog for the verdict, roll-ups and retention.
   add(minutes(10), policy.archive() ? 30 : 15, policy.archive() ? 200 : 50);

@@ -142,9 +142,10 @@ std::string TextField(const json& fields, const char* name) {
 }
 
 void PutRestored(const Restored& restored, json* fields) {
-  if (restored.what.empty()) return;
-  fields->update(
-      {{"restored", restored.what}, {"cluster", restored.cluster}, {"action", restored.action}});
+  if (!restored.what.empty()) (*fields)["restored"] = restored.what;
+  // Without `what`, a command has set out to restore.
+  if (!restored.action.empty())
+    fields->update({{"cluster", restored.cluster}, {"action", restored.action}});
 }
 
 std::optional<AuditEntry> AuditEntryOf(const json& fields) {

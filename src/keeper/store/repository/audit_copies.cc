@@ -190,7 +190,7 @@ absl::StatusOr<std::vector<StoredAuditEntry>> OpenAuditCopy(const Record& record
   std::string_view rest = lines;
   while (const std::optional<std::string_view> line = ledger::TakeLine(&rest)) {
     // A year of retention's entries need not be parsed.
-    if (wanted.only_restores && line->find("\"restored\":") == std::string_view::npos) continue;
+    if (wanted.only_restores && line->find("\"action\":") == std::string_view::npos) continue;
     const nlohmann::json fields = ParseFlatJson(*line);
     const std::optional<AuditEntry> entry = AuditEntryOf(fields);
     if (!entry.has_value()) return absl::DataLossError("an entry is malformed");

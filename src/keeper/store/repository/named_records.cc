@@ -18,13 +18,15 @@ constexpr size_t kRecordTimeBytes = 16;
 // Sorts as text. Empty: the name is not ours.
 std::string TimeInRecordName(const std::string& name) {
   const std::string file = base::BaseName(name);
-  const bool dated = file.size() > kRecordTimeBytes && file[8] == 'T' && file[15] == 'Z';
-  return dated && file.ends_with(".json") ? file.substr(0, kRecordTimeBytes) : "";
+  const bool dated = file.size() >= kRecordTimeBytes && file[8] == 'T' && file[15] == 'Z';
+  return dated ? file.substr(0, kRecordTimeBytes) : "";
 }
 
 // What stands for the record in a listing: a copy of an audit log is replaced by a longer one, so
-// for that it is the log's folder.
+// for that it is the log's folder. All copies of a diary begin alike.
 std::string PlaceOfRecord(const std::string& name) {
+  if (name.starts_with(ledger::kVerdictsFolderEnding))
+    return name.substr(0, name.rfind('/') + 1 + kRecordTimeBytes);
   return name.starts_with(ledger::kAuditFolderEnding) ? name.substr(0, name.rfind('/') + 1) : name;
 }
 
@@ -36,8 +38,9 @@ absl::StatusOr<std::set<std::string>> ListNewestRecords(const Repository& backup
   const std::string& cluster = backups.cluster().name;
   std::set<std::string> all;
   const auto add = [&](const stores::ObjectInfo& object) {
-    if (!TimeInRecordName(object.name).empty())
-      AddRecordName(object.name.substr(cluster.size()), &all);
+    if (!object.name.ends_with(".json") || TimeInRecordName(object.name).empty()) return;
+    const std::string name = object.name.substr(cluster.size());
+    AddRecordName(folder == ledger::kVerdictsFolderEnding ? PlaceOfRecord(name) : name, &all);
   };
   RETURN_IF_ERROR(ledger::ListAll(store, cluster + std::string(folder), backups.Deadlines(), add));
   std::multimap<std::string, std::string, std::greater<>> by_time;
@@ -59,10 +62,12 @@ std::vector<std::string> MissingRecords(const RecordSource& source,
                                         catalog::Time until, catalog::Time now) {
   // The keeper that expires them may have a clock that is ahead of this one.
   const catalog::Time kept_from = now - kRecordsKeptFor + std::chrono::days(7);
-  const std::string first = base::CompactUtc(std::max({since, kept_from, catalog::Time(0)}));
   const std::string last = base::CompactUtc(until);
   std::vector<std::string> missing;
   for (const std::string_view folder : kNamedFolders) {
+    // A diary tells of the silence after it too.
+    const catalog::Time from = folder == ledger::kVerdictsFolderEnding ? kept_from : since;
+    const std::string first = base::CompactUtc(std::max({from, kept_from, catalog::Time(0)}));
     std::set<std::string> wanted;
     for (const std::string& name : named) {
       if (name.starts_with(folder) && TimeInRecordName(name) >= first) AddRecordName(name, &wanted);

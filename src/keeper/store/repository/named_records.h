@@ -1,6 +1,7 @@
 // No log lists the results of drills, the recovery reports or the copies of audit logs, and nothing
 // follows the newest of them. So a daemon names in its diary (verdicts.h) those that it sees in a
-// store, and a reader can tell when one is gone. Deleting that diary too leaves its time unknown.
+// store, and a reader can tell when one is gone. It names the diaries too: a keeper that is silent
+// is known only by its own.
 // Blocking; any thread.
 #pragma once
 
@@ -15,10 +16,11 @@
 namespace repository {
 
 inline constexpr std::string_view kNamedFolders[] = {ledger::kDrillsFolderEnding, "=recoveries/",
-                                                     ledger::kAuditFolderEnding};
+                                                     ledger::kAuditFolderEnding,
+                                                     ledger::kVerdictsFolderEnding};
 
 // The newest records in one of those folders, of an audit log only its last copy. Each name begins
-// with `folder`.
+// with `folder`. That of a diary ends before the part that differs between its copies.
 absl::StatusOr<std::set<std::string>> ListNewestRecords(const Repository& backups,
                                                         stores::Store& store,
                                                         std::string_view folder);

@@ -141,8 +141,9 @@ void VerdictRecorder::NameRecords() {
   for (auto& [store, target] : targets_) {
     std::set<std::string>& named = entries_.rbegin()->second.records[store];
     while (!target.records.empty() && named.size() < kRecordsOfDiaryMax) {
-      AddRecordName(target.records.extract(target.records.begin()).value(), &named);
-      target.has_news = true;
+      const std::string name = target.records.extract(target.records.begin()).value();
+      target.has_news = target.has_news || !named.contains(name);
+      AddRecordName(name, &named);
     }
   }
 }
