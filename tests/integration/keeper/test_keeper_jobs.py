@@ -8,7 +8,8 @@ import subprocess
 import pytest
 from engram_testing import wait_for
 from harness.ssh_hosts import KEEPER, PKI
-from test_protect import CHANGES, POD, UNREACHABLE, UNSAFE, USAGE, daemons, new_plane, operator, set_up_of  # noqa: F401
+from rig import KEY
+from test_protect import CHANGES, POD, UNREACHABLE, UNSAFE, USAGE, daemons, grow, new_plane, operator, set_up_of  # noqa: F401
 from test_recover import check_whole, move
 
 # ruff: noqa: F811
@@ -213,14 +214,17 @@ def test_a_fleet_goes_through_a_rotation_a_move_and_a_theft(new_plane, operator)
     check_protected(operator, other, "search")
     assert value(operator, "prod", "/first-day", first_day, f"--kit={operator.kit}") == "x"
 
-    # The thief has m3 and the kit. A keeper that went on writing would stop the job: see the limits in recover-reference.md.
+    # The thief has m3, whose keeper goes on, and the kit.
     stolen = prod.members.pop()
-    stolen.path(POD).unlink()
-    wait_for("its keeper to stop", lambda: not stolen.run("grep -lx engram-keeper /proc/[0-9]*/comm").stdout)
     loot = keys_of(prod)
     kit = json.loads(operator.ok(*job(operator, prod, "keys", "rotate", "--stolen", "--gone=m3", "--yes", "-o", "json")))["recovery_kit"]
     assert not set(keys_of(prod)) & set(loot)
     check_protected(operator, other, "search", f"--kit={kit}")
+    stolen.sh(f"{ON_HOST} backup")
+    wait_for("the thief's log", lambda: "revoked key" in operator.run("list", "prod", f"--kit={kit}").stderr, seconds=120)
+    check_protected(operator, prod, "prod", f"--kit={kit}")
+    stolen.path(POD).unlink()
+    wait_for("its keeper to stop", lambda: not stolen.run("grep -lx engram-keeper /proc/[0-9]*/comm").stdout)
     prod.members[0].ctl("member", "remove", f"{stolen.ctl('endpoint', 'status')[0]['Status']['header']['member_id']:x}", parse=str)
     secret = prod.put("/after-the-theft")
     prod.members[0].sh(f"{ON_HOST} backup")
@@ -228,6 +232,53 @@ def test_a_fleet_goes_through_a_rotation_a_move_and_a_theft(new_plane, operator)
     assert stolen.run(f"{ON_HOST} get /after-the-theft --at {secret} --trust-any-signer").stdout == ""
     assert value(operator, "prod", "/after-the-theft", secret, f"--kit={operator.kit}", "--trust-any-signer") == ""
     assert value(operator, "prod", "/after-the-theft", secret, f"--kit={kit}") == "x"
+
+
+@pytest.mark.slow
+def test_a_cluster_that_fails_keeps_no_other_on_stolen_keys(new_plane, operator):
+    prod, other = new_plane(("m1",)), new_plane(())
+    other.new_host().stop()
+    grow(other, ("s1",))
+    other.hosts = other.members[:]
+    operator.protect(prod)
+    operator.protect(other, f"--kit={operator.kit}", name="search")
+    joint_ssh(prod, other)
+    loot, command = keys_of(prod) + keys_of(other), job(operator, prod, "keys", "rotate", "--stolen", "--yes", "-o", "json")
+
+    with prod.hook(f"""case $1$2 in {prod.members[0].destination}*'drill run'*) set -- nowhere "$2";; esac"""):
+        done = operator.run(*command)
+    assert done.returncode == UNREACHABLE and "cluster prod" in done.stderr.splitlines()[-1]
+    renewed = keys_of(prod) + keys_of(other)
+    assert not set(renewed) & set(loot)
+    kit = json.loads(operator.ok(*command))["recovery_kit"]
+    assert keys_of(prod) + keys_of(other) == renewed and len(list(operator.folder.glob("recovery-kit*"))) == 2
+    check_protected(operator, other, "search", f"--kit={kit}")
+
+
+@pytest.mark.slow
+def test_a_stolen_keeper_that_writes_on_does_not_stop_a_recovery(new_plane, operator):
+    plane = new_plane(("m1",), units=True)
+    (host,) = plane.members
+    operator.protect(plane)
+    host.sh(f"cp -a {KEEPER} /root/loot; sed -i 's,{KEEPER}/,/root/loot/,; s,/var/lib/engram-keeper,/root/loot/state,' /root/loot/keeper.yaml")
+    kit = json.loads(operator.ok(*job(operator, plane, "keys", "rotate", "--stolen", "--yes", "-o", "json")))["recovery_kit"]
+    plane.put("/trusted")
+    host.sh(f"{ON_HOST} backup; systemctl stop engram-keeper")
+    wait_for("its keeper to stop", lambda: not any(daemons(plane)))
+    plane.put("/forged")
+    host.sh(f"{ON_HOST} backup --config /root/loot/keeper.yaml")
+
+    # A signer that the kit has never known may mean that the kit is out of date.
+    host.sh(f"cd /root/loot; rm -r signing.key state; {ON_HOST} keys generate --signing signing.key; {ON_HOST} backup --config keeper.yaml")
+    host.sh("systemctl stop engram")
+    wait_for("its member to stop", lambda: not host.member_process())
+    host.sh(f"rm -r {host.data_dir}/member")
+    command = job(operator, plane, "recover", "--yes", kit=kit)
+    assert operator.run(*command).returncode == KEY
+    operator.bucket.hide(host.sh("cat /root/loot/state/writer").strip())
+    done = operator.run(*command)
+    assert done.returncode == 0 and "revoked key" in done.stderr
+    check_whole(plane.members, ["/trusted"])
 
 
 @pytest.mark.slow

@@ -100,6 +100,11 @@ def test_after_a_theft_the_old_keys_open_nothing_new_and_sign_nothing_trusted(si
     readers = (["--kit", kit], ["--config", site.keepers["trade"][0]])
     for source in readers:
         assert [site.value("trade", "--at", point, *source) for point in (early, "latest")] == ["early", "true"]
+    assert "revoked key" in site.run("verify", "trade", "--kit", kit).err
+
+    # Without the list, the earlier backups must not go unmissed.
+    for path in store.glob("trade=setup/kit/list-*"):
+        path.unlink()
     site.run("verify", "trade", "--kit", kit, code=DAMAGED)
 
     # The thief also deletes the revocation and the list, which the keepers put back.

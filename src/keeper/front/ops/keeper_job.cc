@@ -153,13 +153,24 @@ void AddResult(JobResult next, JobResult* all) {
   const auto append = [](auto& to, auto& from, bool skip_first = false) {
     to.insert(to.end(), from.begin() + (skip_first ? 1 : 0), from.end());
   };
-  append(plan.found, next.run.plan.found, /*skip_first=*/!plan.found.empty());
+  append(plan.found, next.run.plan.found,
+         /*skip_first=*/!plan.found.empty() && !next.run.plan.found.empty());
   append(plan.warnings, next.run.plan.warnings);
   append(plan.steps, next.run.plan.steps);
   append(all->run.taken, next.run.taken);
-  if (next.run.end == End::kNothingToDo || all->run.end == End::kByHand) return;
+  if (next.run.end == End::kNothingToDo || all->run.end == End::kByHand ||
+      all->run.end == End::kFailed) {
+    return;
+  }
   all->run.end = next.run.end;
   all->outcome = std::move(next.outcome);
+}
+
+JobResult ResultOrFailure(absl::StatusOr<JobResult> result) {
+  if (result.ok()) return *std::move(result);
+  JobResult failed{.outcome = result.status()};
+  failed.run.end = engine::Outcome::End::kFailed;
+  return failed;
 }
 
 class ClustersRun {
@@ -202,8 +213,11 @@ class ClustersRun {
       return true;
     };
     JobResult done;
-    for (size_t i = first; i < clusters_.size() && done.outcome.ok(); ++i) {
-      ASSIGN_OR_RETURN(JobResult result, RunOne(i, agreed));
+    // After a theft, a cluster that fails must not keep the others on their old keys.
+    for (size_t i = first; i < clusters_.size() && (done.outcome.ok() || job_.is_urgent); ++i) {
+      JobResult result = ResultOrFailure(RunOne(i, agreed));
+      if (!done.outcome.ok() && !result.outcome.ok())
+        person.warn(std::string(base::Message(result.outcome)));
       AddResult(std::move(result), &done);
     }
     return done;

@@ -113,11 +113,26 @@ class RotationPlanner {
     return kit_->ContextOf(context.env, context.cluster.name, context.messages);
   }
 
+  // An earlier cluster of this run has made the new kit. If that is the one given, or this cluster
+  // has it from a run in which another failed, beginning again would count as a further theft.
+  absl::StatusOr<bool> IsCoveredByNewKit(const Context& context,
+                                         const std::vector<engine::Node>& keepers) const {
+    if (why_ != Renewal::kStolen || !kit_.has_value()) return false;
+    ASSIGN_OR_RETURN(const config::Kit kit, ReadKit(context.env.files, kit_->path));
+    return kit_->path == context.kit || std::ranges::all_of(keepers, [&](const engine::Node& node) {
+             return node.keeper->kit_signer == kit.Signer();
+           });
+  }
+
   engine::Step BeginStep(const Context& context, const std::vector<engine::Node>& keepers) {
     ClusterKeepers found{.cluster = context.cluster.name};
     for (const engine::Node& node : keepers) found.keepers.push_back(FoundKeeperOf(node));
-    const auto begin = [this, &context, found](const engine::Doing& doing) -> absl::Status {
-      ASSIGN_OR_RETURN(kit_, BeginRotation(context, why_, {found}));
+    const auto begin = [this, &context, keepers,
+                        found](const engine::Doing& doing) -> absl::Status {
+      ASSIGN_OR_RETURN(const bool covered, IsCoveredByNewKit(context, keepers));
+      if (!covered) {
+        ASSIGN_OR_RETURN(kit_, BeginRotation(context, why_, {found}));
+      }
       TellOfKit(doing, *kit_);
       ASSIGN_OR_RETURN(const config::Kit kit, ReadKit(context.env.files, kit_->path));
       RETURN_IF_ERROR(doing.note("kit", base::BaseName(kit_->path)));
@@ -138,8 +153,8 @@ class RotationPlanner {
       ASSIGN_OR_RETURN(const KeeperChange change,
                        RenewKeeper(WithNewKit(context), FoundKeeperOf(node)));
       if (change.empty() && !provision::RestartIsDue(node)) return absl::OkStatus();
-      // Until the last list, what the old keys still write counts as tampering, so no keeper can
-      // say that all is well.
+      // Until the last list, what the old keys still write is missing from their logs, so no keeper
+      // can say that all is well.
       return ChangeKeeper(doing, node, context.cluster.name, change, {},
                           /*await_backups=*/why_ != Renewal::kStolen);
     };

@@ -19,6 +19,7 @@
 #include "ledger/locate.h"
 #include "ledger/names.h"
 #include "ledger/recover.h"
+#include "ledger/revoked.h"
 #include "ledger/signed.h"
 #include "ledger/timeline_order.h"
 
@@ -168,7 +169,11 @@ class Loader {
     RETURN_IF_ERROR(bytes.status());
     trust_.Consider(KeyNamedBy(*bytes), store.name, name);
     const absl::Status checked = CheckCheckpoint(name, *bytes, trust_.keys());
-    catalog_.untrusted_signer |= absl::IsPermissionDenied(checked);
+    if (IsSignedAfterRevocation(checked, *bytes, trust_.keys())) {
+      Ignore(store, name);
+    } else {
+      catalog_.untrusted_signer |= absl::IsPermissionDenied(checked);
+    }
     RETURN_IF_ERROR(checked);
     return bytes;
   }
@@ -436,6 +441,13 @@ class Loader {
     }
   }
 
+  // A keeper signs a head after whatever else it adds to its log.
+  bool HasIgnoredHead(const Place& place, const FoundCopy& copy, uint64_t generation) const {
+    const absl::StatusOr<std::string> bytes = Peek(copy, HeadName(place, generation));
+    return bytes.ok() && IsSignedAfterRevocation(DecodeHead(place, *bytes, trust_.keys()).status(),
+                                                 *bytes, trust_.keys());
+  }
+
   void Read(FoundLog& log) {
     const std::string folder = log.place.Folder();
     std::erase_if(log.copies, [&](const auto& copy) { return !stores_[copy.store].failure.ok(); });
@@ -474,6 +486,8 @@ class Loader {
       for (const std::string& what : copy.findings)
         catalog_.findings.push_back({.store = store.name, .what = what});
       catalog_.untrusted_signer |= copy.untrusted;
+      if (!copy.head.has_value() && HasIgnoredHead(log.place, log.copies[i], copy.head_generation))
+        Ignore(store, folder);
       if (copy.head.has_value()) {
         gatherer_.Saw(log.place, copy.head->watched);
         Signed(log.place, copy.head->at);
@@ -567,7 +581,16 @@ class Loader {
     }
   }
 
+  void Ignore(const ListedStore& from, const std::string& name) {
+    if (!ignored_.emplace(from.name, name).second) return;
+    catalog_.warnings.push_back(
+        fmt::format("store {}: {}: what a revoked key has signed since its revocation is ignored; "
+                    "if that keeper still writes, replace the store's credentials",
+                    from.name, name));
+  }
+
   void Report(const ListedStore& from, const std::string& name, const absl::Status& why) {
+    if (ignored_.contains({from.name, name})) return;
     const Finding finding{.store = from.name,
                           .what = fmt::format("{}: {}", name, base::Message(why))};
     if (std::ranges::count(catalog_.findings, finding) == 0) catalog_.findings.push_back(finding);
@@ -588,6 +611,7 @@ class Loader {
   std::set<std::string> announced_checkpoints_;
   StoreIds checkpoint_store_ids_;
   std::set<std::pair<std::string, std::string>> writers_elsewhere_;  // writer, and store it lacks
+  std::set<std::pair<std::string, std::string>> ignored_;            // store, and checkpoint or log
   bool fell_back_ = false;  // to an older checkpoint, whose parent may be gone by right
   std::map<catalog::Timeline, Beginning> checkpointed_;
   Gatherer gatherer_;

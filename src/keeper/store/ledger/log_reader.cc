@@ -13,6 +13,7 @@
 #include "base/status.h"
 #include "ledger/heads.h"
 #include "ledger/names.h"
+#include "ledger/revoked.h"
 #include "ledger/salvage.h"
 
 namespace ledger {
@@ -69,7 +70,12 @@ class LogMerger {
     std::vector<SeqRange> decisions;  // copies that are listed
     int listings_left = kListAgainMax;
     absl::Status head;
+    bool head_ignored = false;
   };
+
+  bool Ignores(const absl::Status& checked, const absl::StatusOr<std::string>& bytes) const {
+    return bytes.ok() && IsSignedAfterRevocation(checked, *bytes, options_.trusted);
+  }
 
   bool Queue(size_t source, const SeqRange& range) {
     if (!progress_[source].queued.emplace(range.first, range.last).second) return false;
@@ -120,6 +126,8 @@ class LogMerger {
     if (StoreFailed(bytes.status())) copies_[source].failure = bytes.status();
     copies_[source].head_generation = generation;
     progress_[source].head = head.status();
+    progress_[source].head_ignored = Ignores(head.status(), bytes);
+    if (progress_[source].head_ignored) return;
     copies_[source].untrusted |= bytes.ok() && absl::IsPermissionDenied(head.status());
     if (!head.ok()) return;
     base::Digest digest{};
@@ -163,9 +171,11 @@ class LogMerger {
     absl::StatusOr<Chunk> chunk =
         bytes.ok() ? DecodeChunk(place_, *bytes, range, known_, options_.trusted) : bytes.status();
     if (!chunk.ok()) {
-      copy.findings.push_back(fmt::format("{}: {}", name, base::Message(chunk.status())));
-      if (!bytes.ok()) return;
-      copy.untrusted |= absl::IsPermissionDenied(chunk.status());
+      if (!Ignores(chunk.status(), bytes)) {
+        copy.findings.push_back(fmt::format("{}: {}", name, base::Message(chunk.status())));
+        if (!bytes.ok()) return;
+        copy.untrusted |= absl::IsPermissionDenied(chunk.status());
+      }
       const auto last = SignedLastLine(place_, *bytes, range, options_.trusted);
       if (last.has_value()) salvage_.Expect(range.last, *last);
       salvage_.Offer(range, *bytes);
@@ -199,6 +209,7 @@ class LogMerger {
     Accept(*std::move(chunk));
   }
 
+  // Without records if they are ignored.
   absl::StatusOr<Chunk> ReadDecisions(size_t source, const SeqRange& range) {
     const auto bytes = stores::GetBytes(*sources_[source].store, DecisionsName(place_, range),
                                         kChunkBytesMax, options_.deadline());
@@ -206,7 +217,9 @@ class LogMerger {
       copies_[source].failure = bytes.status();
     }
     RETURN_IF_ERROR(bytes.status());
-    return DecodeChunk(place_, *bytes, range, {}, options_.trusted);
+    absl::StatusOr<Chunk> chunk = DecodeChunk(place_, *bytes, range, {}, options_.trusted);
+    if (Ignores(chunk.status(), bytes)) return Chunk();
+    return chunk;
   }
 
   // Takes what can be had of records that no intact chunk has.
@@ -226,7 +239,7 @@ class LogMerger {
       for (const SeqRange& range : progress_[source].decisions) {
         if (range.last < first || range.first > gap.last || !copies_[source].failure.ok()) continue;
         absl::StatusOr<Chunk> chunk = ReadDecisions(source, range);
-        if (!chunk.ok()) continue;  // the gap is a finding in any case
+        if (!chunk.ok() || chunk->records.empty()) continue;  // a gap is a finding in any case
         add(*std::move(chunk), first);
         end_.decided_seq = std::max(end_.decided_seq, std::min(range.last, gap.last));
       }
@@ -256,9 +269,10 @@ class LogMerger {
     }
     for (const SeqRange& range : listed) {
       if (!copy.failure.ok()) return;
-      const absl::Status read = ReadDecisions(source, range).status();
+      const absl::StatusOr<Chunk> chunk = ReadDecisions(source, range);
+      const absl::Status& read = chunk.status();
       if (read.ok()) {
-        copy.decisions.push_back(range);
+        if (!chunk->records.empty()) copy.decisions.push_back(range);
         continue;
       }
       copy.findings.push_back(fmt::format(
@@ -299,6 +313,7 @@ class LogMerger {
     }
     if (!opens_) finding(fmt::format("{}: the log does not begin with its opening", folder));
 
+    if (progress_[source].head_ignored) return;
     if (!copy.head.has_value()) {
       return finding(fmt::format("{}: {}; the log ends with record {}",
                                  HeadName(place_, copy.head_generation),

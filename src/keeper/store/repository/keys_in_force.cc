@@ -1,6 +1,7 @@
 #include "repository/keys_in_force.h"
 
 #include <algorithm>
+#include <functional>
 #include <memory>
 #include <optional>
 
@@ -43,8 +44,12 @@ absl::Status AddEndorsed(KitFolders& folders, ReaderKeys* keys) {
   const auto listed =
       std::make_shared<const vault::SignatureMarks>(ReadSignatureLists(folders, kit));
   for (vault::VerifyingKey& key : keys->trusted) {
-    if (record->revoked.contains(key.ToString())) key = key.LimitedTo(listed);
+    if (!record->revoked.contains(key.ToString())) continue;
+    key = key.LimitedTo(listed);
+    // The lists are lost. All earlier backups would be ignored, which must be a finding.
+    if (listed->empty()) keys->revoked.push_back(key);
   }
+  if (listed->empty()) std::erase_if(keys->trusted, std::mem_fn(&vault::VerifyingKey::limited));
   return absl::OkStatus();
 }
 
