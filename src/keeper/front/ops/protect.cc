@@ -13,6 +13,7 @@
 #include "maintenance/scratch.h"
 #include "ops/host.h"
 #include "ops/init.h"
+#include "ops/keeper_job.h"
 #include "ops/kit.h"
 #include "ops/kit_source.h"
 #include "ops/rotation.h"
@@ -86,17 +87,6 @@ std::vector<StoreLocation> StoresAsReachedHere(base::Files& files,
   };
   for (StoreLocation& store : stores) std::erase_if(store.options, is_role);
   return stores;
-}
-
-FoundKeeper KeeperOfProtectedNode(const engine::Node& node) {
-  const auto text = [&](const std::string& path) {
-    return engine::ContentOf(node.host.files, path);
-  };
-  return {.host = node.name,
-          .config_path = node.setup.keeper_config,
-          .config = text(node.setup.keeper_config),
-          .identity = text(node.keeper->encryption.identity_file),
-          .signing_key = text(node.keeper->signing_key_file)};
 }
 
 // The side of the job that has the kit. A folder store is the nodes', so a scratch folder stands in
@@ -187,7 +177,7 @@ class Protection {
     keepers_ = survey.nodes.size();
     earlier_ = {.cluster = request_.cluster};
     for (const engine::Node& node : survey.nodes) {
-      if (protect::HasKeeper(node)) earlier_.keepers.push_back(KeeperOfProtectedNode(node));
+      if (protect::HasKeeper(node)) earlier_.keepers.push_back(FoundKeeperOf(node));
     }
     const bool upgrades = protect::UpgradesKit(survey), issues = protect::IssuesKeys(survey);
     ASSIGN_OR_RETURN(protect::Findings findings, protect::ProbeNodes(fleet, survey, request_));
@@ -226,8 +216,7 @@ class Protection {
   }
 
   absl::StatusOr<protect::FileChanges> Upgrade(const engine::Node& node) const {
-    ASSIGN_OR_RETURN(const KeeperChange change,
-                     RenewKeeper(KitContext(), KeeperOfProtectedNode(node)));
+    ASSIGN_OR_RETURN(const KeeperChange change, RenewKeeper(KitContext(), FoundKeeperOf(node)));
     protect::FileChanges changes{.remove = change.remove};
     for (const auto& [path, content] : change.write) {
       engine::File file = node.host.files.at(node.setup.keeper_config);

@@ -17,6 +17,7 @@
 #include "ops/command_target.h"
 #include "ops/recover_keys.h"
 #include "ops/recover_stores.h"
+#include "provision/keeper_steps.h"
 #include "recover/checks.h"
 #include "recover/inspect.h"
 #include "recover/quota.h"
@@ -370,8 +371,8 @@ class RecoveryRun {
       context_.messages.Note(fmt::format(
           "so that the new keepers can read the earlier backups, run this on one of "
           "their hosts, with a copy of the recovery kit or identity: {} --yes --identity FILE",
-          recover::KeeperCommand(plan.members.front().setup, "keys rewrap",
-                                 context_.cluster.name)));
+          provision::KeeperCommand(plan.members.front().setup, "keys rewrap",
+                                   context_.cluster.name)));
     }
     Record(report);
     if (!report.Passed()) return absl::OkStatus();

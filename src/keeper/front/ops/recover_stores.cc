@@ -22,9 +22,8 @@
 #include "ops/import.h"
 #include "ops/remains.h"
 #include "ops/survey.h"
-#include "repository/store_setup.h"
+#include "provision/store_access.h"
 #include "restore/host_bundles.h"
-#include "stores/s3_credentials.h"
 #include "text/escape.h"
 
 namespace ops {
@@ -169,25 +168,6 @@ std::vector<std::string> LastLiveNodes(const Context& context, const Backups& ba
   return {names.begin(), names.end()};
 }
 
-// Of the one profile in use. Temporary credentials would soon fail a keeper, and are not its own.
-std::optional<std::string> BucketCredentials(const Context& context, const config::Store& store) {
-  absl::StatusOr<stores::S3Credentials> credentials =
-      stores::MakeS3Credentials(stores::EnvironmentVariable("AWS_ACCESS_KEY_ID"),
-                                stores::EnvironmentVariable("AWS_SECRET_ACCESS_KEY"),
-                                stores::EnvironmentVariable("AWS_SESSION_TOKEN"));
-  if (store.credentials.given()) {
-    const auto text = repository::ReadSecretOf(context.env, store.credentials);
-    if (!text.ok()) return std::nullopt;
-    credentials = stores::ParseS3Credentials(text->view(), store.profile);
-  } else if (!store.profile.empty() || store.role != config::Store::Role::kNone) {
-    return std::nullopt;
-  }
-  if (!credentials.ok() || !credentials->session_token.empty() || credentials->expires.has_value())
-    return std::nullopt;
-  return fmt::format("aws_access_key_id = {}\naws_secret_access_key = {}\n",
-                     credentials->access_key, credentials->secret_key.view());
-}
-
 }  // namespace
 
 recover::Known KnownHistory(const catalog::Inventory& inventory) {
@@ -266,9 +246,11 @@ recover::KeeperKeys NewKeeperKeys(const Context& context, const Backups* backups
     if (!key.limited()) keys.trusted_signers.push_back(key.ToString());
   }
   for (const config::Store& store : context.config.stores) {
-    if (store.type != config::Store::Type::kS3) continue;
-    if (const auto lines = BucketCredentials(context, store))
-      keys.bucket_credentials.try_emplace(store.bucket, *lines);
+    if (store.type != config::Store::Type::kS3 || store.role != config::Store::Role::kNone)
+      continue;
+    // The plan names each file that is then lacking.
+    if (const auto key = provision::AccessKeyOfThisMachine(context.env, store); key.ok())
+      keys.bucket_credentials.try_emplace(store.bucket, key->put.file.content);
   }
   return keys;
 }

@@ -100,10 +100,11 @@ class KeeperWatch {
 // OK if `status` on the node says protected and tested; else its gravest risk.
 absl::Status StatusOnNode(const engine::Fleet& fleet, const engine::Node& node,
                           const std::string& cluster) {
-  const std::string line = KeeperCommand(node, "status", cluster);
-  ASSIGN_OR_RETURN(const std::string printed,
-                   fleet.remote(node.destination).Run(HostFunctions() + line + " -o json"));
-  const auto all = nlohmann::json::parse(printed, nullptr, /*allow_exceptions=*/false);
+  const std::string line = KeeperCommand(node.setup, "status", cluster);
+  const auto printed = fleet.remote(node.destination).Run(HostFunctions() + line + " -o json");
+  RETURN_IF_ERROR(base::Annotate(
+      printed.status(), fmt::format("it is not known to be protected, and `{}` fails", line)));
+  const auto all = nlohmann::json::parse(*printed, nullptr, /*allow_exceptions=*/false);
   const nlohmann::json status = all.is_array() && !all.empty() ? all.front() : nlohmann::json();
   if (kube::At(status, "protected") == true && kube::At(status, "tested") == true)
     return absl::OkStatus();
@@ -132,13 +133,11 @@ absl::StatusOr<KeeperState> AwaitKeeper(const engine::Fleet& fleet, const engine
 
 engine::Task AwaitBackups(const engine::Node& node, const std::string& cluster) {
   const auto run = [node, cluster](const engine::Doing& doing) {
-    return AwaitKeeper(doing.fleet, node, cluster,
-                       [](const KeeperState& state) { return state.backs_up; })
-        .status();
+    return AwaitBackingUp(doing.fleet, node, cluster);
   };
   return {node.name, node.destination,
           engine::Call{run, fmt::format("# wait until the metric engram_keeper_backing_up is 1\n{}",
-                                        KeeperCommand(node, "status", cluster))},
+                                        KeeperCommand(node.setup, "status", cluster))},
           "its keeper backs up the cluster"};
 }
 
@@ -153,9 +152,9 @@ absl::Status DrillFailure(const engine::Fleet& fleet, const engine::Node& node,
           .Run(fmt::format("grep -s -e 'FAILED: ' -e '^engram-keeper: ' {} | head -n 1 | tr -s ' ' "
                            "| cut -c -400 | tr -d '\\n'",
                            engine::Quote(log))));
-  return absl::FailedPreconditionError(
-      fmt::format("a drill has failed{}: `{}` there shows its phases",
-                  why.empty() ? "" : " (" + why + ")", KeeperCommand(node, "drill run", cluster)));
+  return absl::FailedPreconditionError(fmt::format(
+      "a drill has failed{}: `{}` there shows its phases", why.empty() ? "" : " (" + why + ")",
+      KeeperCommand(node.setup, "drill run", cluster)));
 }
 
 engine::Task AwaitOwnVerdict(const engine::Node& node, const std::string& cluster) {
@@ -169,14 +168,14 @@ engine::Task AwaitOwnVerdict(const engine::Node& node, const std::string& cluste
   };
   return {node.name, node.destination,
           engine::Call{run, fmt::format("until {} --check; do sleep 5; done",
-                                        KeeperCommand(node, "status", cluster))},
+                                        KeeperCommand(node.setup, "status", cluster))},
           "protected, and a drill has passed"};
 }
 
 // It needs no lock: it changes nothing of the node's set-up.
 engine::Task RunFreshDrill(const engine::Node& node, const std::string& cluster) {
-  const std::string backup = KeeperCommand(node, "backup", cluster);
-  const std::string drill = KeeperCommand(node, "drill run", cluster);
+  const std::string backup = KeeperCommand(node.setup, "backup", cluster);
+  const std::string drill = KeeperCommand(node.setup, "drill run", cluster);
   const auto run = [=](const engine::Doing& doing) -> absl::Status {
     const engine::Remote& remote = doing.fleet.remote(node.destination);
     RETURN_IF_ERROR(remote.Run(HostFunctions() + backup, {.timeout = kDrillTimeMax}).status());
@@ -190,15 +189,15 @@ engine::Task RunFreshDrill(const engine::Node& node, const std::string& cluster)
   };
   return {node.name, node.destination,
           engine::Call{run, fmt::format("{}\n{}\n{} --check", backup, drill,
-                                        KeeperCommand(node, "status", cluster))},
+                                        KeeperCommand(node.setup, "status", cluster))},
           "protected, and a drill has passed"};
 }
 
 }  // namespace
 
-std::string KeeperCommand(const engine::Node& node, std::string_view verb,
+std::string KeeperCommand(const engine::Setup& setup, std::string_view verb,
                           const std::string& cluster) {
-  const std::string& path = node.setup.keeper_config;
+  const std::string& path = setup.keeper_config;
   return fmt::format(
       "engram-keeper {} {}{}", verb, text::ShellQuote(cluster),
       path == engine::Setup().keeper_config ? "" : " --config " + text::ShellQuote(path));
@@ -221,6 +220,12 @@ KeeperState KeeperStateOf(std::string_view metrics, const std::string& cluster) 
 absl::StatusOr<KeeperState> AskKeeper(const engine::Fleet& fleet, const engine::Node& node,
                                       const std::string& cluster) {
   return KeeperWatch(fleet, node).Ask(cluster);
+}
+
+absl::Status AwaitBackingUp(const engine::Fleet& fleet, const engine::Node& node,
+                            const std::string& cluster) {
+  return AwaitKeeper(fleet, node, cluster, [](const KeeperState& state) { return state.backs_up; })
+      .status();
 }
 
 engine::Task PauseKeeper(const engine::Node& node) {

@@ -20,8 +20,8 @@ namespace provision {
 inline constexpr char kDefaultListen[] = "127.0.0.1:9380";
 inline constexpr char kDefaultStateDir[] = "/var/lib/engram-keeper";
 
-// "engram-keeper VERB CLUSTER" with the node's --config. It runs as root, after HostFunctions().
-std::string KeeperCommand(const engine::Node& node, std::string_view verb,
+// "engram-keeper VERB CLUSTER" with the host's --config. It runs as root, after HostFunctions().
+std::string KeeperCommand(const engine::Setup& setup, std::string_view verb,
                           const std::string& cluster);
 
 // What a daemon says of one cluster, by its metrics.
@@ -35,6 +35,10 @@ KeeperState KeeperStateOf(std::string_view metrics, const std::string& cluster);
 // Unavailable if it does not respond. A node without a configuration has the default address.
 absl::StatusOr<KeeperState> AskKeeper(const engine::Fleet& fleet, const engine::Node& node,
                                       const std::string& cluster);
+
+// Until it backs up the cluster, for at most the fleet's timeout.
+absl::Status AwaitBackingUp(const engine::Fleet& fleet, const engine::Node& node,
+                            const std::string& cluster);
 
 // Stops the daemon of a pod or unit until StartKeeper. If the job is cut off before that, the host
 // starts it again by itself.

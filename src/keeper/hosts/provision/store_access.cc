@@ -50,21 +50,8 @@ absl::StatusOr<stores::S3Credentials> CredentialsHere(repository::Environment en
 
 absl::Status AddAccessKey(repository::Environment env, const config::Store& store,
                           const std::string& path, StoreAccess* access) {
-  const std::string location = config::PortableLocation(store).location;
-  const absl::StatusOr<stores::S3Credentials> key = CredentialsHere(env, store);
-  if (!key.ok())
-    return absl::PermissionDeniedError(
-        fmt::format("{}: {}", location, base::Message(key.status())));
-  if (!key->session_token.empty() || key->expires.has_value()) {
-    return absl::PermissionDeniedError(
-        location +
-        ": these credentials are temporary, and would soon fail the keepers: give theirs with "
-        "--store-option credentials_file=FILE, or a role with credentials_source=instance");
-  }
-  AddStoreFile("this machine's access key " + key->access_key, path,
-               {.content = fmt::format("aws_access_key_id = {}\naws_secret_access_key = {}\n",
-                                       key->access_key, key->secret_key.view())},
-               access);
+  ASSIGN_OR_RETURN(StoreFile key, AccessKeyOfThisMachine(env, store));
+  AddStoreFile(std::move(key.what), path, std::move(key.put.file), access);
   return absl::OkStatus();
 }
 
@@ -98,6 +85,25 @@ const config::Store* FindSameStore(const config::Config& config, const config::S
            std::tie(store.path, store.endpoint, store.bucket, store.prefix);
   });
   return found == config.stores.end() ? nullptr : &*found;
+}
+
+absl::StatusOr<StoreFile> AccessKeyOfThisMachine(repository::Environment env,
+                                                 const config::Store& store) {
+  const std::string location = config::PortableLocation(store).location;
+  const absl::StatusOr<stores::S3Credentials> key = CredentialsHere(env, store);
+  if (!key.ok())
+    return absl::PermissionDeniedError(
+        fmt::format("{}: {}", location, base::Message(key.status())));
+  if (!key->session_token.empty() || key->expires.has_value()) {
+    return absl::PermissionDeniedError(
+        location +
+        ": these credentials are temporary, and would soon fail the keepers: give theirs with "
+        "--store-option credentials_file=FILE, or a role with credentials_source=instance");
+  }
+  return StoreFile{.what = "this machine's access key " + key->access_key,
+                   .put = {.file = {.content = fmt::format(
+                                        "aws_access_key_id = {}\naws_secret_access_key = {}\n",
+                                        key->access_key, key->secret_key.view())}}};
 }
 
 absl::StatusOr<StoreAccess> AccessOfThisMachine(repository::Environment env,

@@ -26,6 +26,11 @@ struct StoreAccess {
   std::vector<StoreFile> files;
 };
 
+// The access key with which this machine reaches a bucket, as the lines of a profile.
+// PermissionDenied if it has none, or only a temporary one.
+absl::StatusOr<StoreFile> AccessKeyOfThisMachine(repository::Environment env,
+                                                 const config::Store& store);
+
 // The access with which this machine reaches `stores`, in files whose paths begin with `prefix`,
 // such as "/etc/engram-keeper/s3". A store with a role gets no key. PermissionDenied if there are
 // no credentials, or only temporary ones.

@@ -10,10 +10,10 @@
 
 #include "base/status.h"
 #include "base/time_text.h"
-#include "base/urls.h"
 #include "drill/kube.h"
 #include "drill/kube_api.h"
 #include "kube/object.h"
+#include "provision/keeper_steps.h"
 #include "recover/api_server.h"
 #include "recover/equip.h"
 #include "text/format.h"
@@ -317,20 +317,6 @@ absl::Status CorrectEndpoint(const drill::KubeApi& api, const Seat& seat, const 
   return absl::OkStatus();
 }
 
-absl::Status BacksUp(const Tunnel& tunnel, web::Client& client, const Setup& setup,
-                     const std::string& cluster) {
-  const auto page = client.Send({.url = "http://" + tunnel.address() + "/metrics"});
-  if (!page.ok()) return absl::UnavailableError("its keeper does not respond: read its log");
-  // A recovery does not wait for a drill. Keepers of release 0.3 have only the second metric.
-  for (const char* metric : {"backing_up", "protected"}) {
-    const std::string line =
-        fmt::format("\nengram_keeper_{}{{cluster=\"{}\"}} 1\n", metric, cluster);
-    if (page->body.find(line) != std::string::npos) return absl::OkStatus();
-  }
-  return absl::UnavailableError(
-      fmt::format("not protected: `{}` there says why", KeeperCommand(setup, "status", cluster)));
-}
-
 }  // namespace
 
 absl::StatusOr<Response> CheckMember(const engine::Fleet& fleet, const Member& member,
@@ -458,22 +444,18 @@ void CheckKeepers(const engine::Fleet& fleet, const std::vector<Member>& members
     checker.Run("keepers", [&]() -> absl::StatusOr<std::string> { return started; });
     return;
   }
-  checker.OnEach(
-      "keepers", keepers, fmt::format("{} back up the cluster", keepers.size()),
-      [&](size_t i) -> absl::Status {
-        const Member& member = *keepers[i];
-        const auto config = KeeperConfigOf(member.files, member.setup);
-        if (!config.has_value()) {
-          return absl::NotFoundError("cannot read " + member.setup.keeper_config);
-        }
-        ASSIGN_OR_RETURN(const base::Url url, base::ParseUrl("http://" + config->listen));
-        const bool everywhere = url.host.empty() || url.host == "0.0.0.0" || url.host == "::";
-        ASSIGN_OR_RETURN(const auto tunnel,
-                         Tunnel::Open(fleet.remote(member.destination),
-                                      everywhere ? "127.0.0.1" : url.host, url.port));
-        web::Client client;
-        return fleet.Await([&] { return BacksUp(*tunnel, client, member.setup, cluster); });
-      });
+  checker.OnEach("keepers", keepers, fmt::format("{} back up the cluster", keepers.size()),
+                 [&](size_t i) -> absl::Status {
+                   const Member& member = *keepers[i];
+                   const auto config = KeeperConfigOf(member.files, member.setup);
+                   if (!config.has_value()) {
+                     return absl::NotFoundError("cannot read " + member.setup.keeper_config);
+                   }
+                   return provision::AwaitBackingUp(
+                       fleet,
+                       {.destination = member.destination, .setup = member.setup, .keeper = config},
+                       cluster);
+                 });
 }
 
 }  // namespace recover

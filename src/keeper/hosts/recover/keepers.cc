@@ -11,7 +11,7 @@
 #include "base/status.h"
 #include "config/kit.h"
 #include "config/load.h"
-#include "text/escape.h"
+#include "provision/store_access.h"
 #include "vault/signing.h"
 
 namespace recover {
@@ -74,19 +74,12 @@ absl::StatusOr<std::string> WithoutHeartbeats(const std::string& text,
   return DocumentText(document, text);
 }
 
-bool HasSameStore(const config::Config& config, const config::Store& store) {
-  return std::ranges::any_of(config.stores, [&](const config::Store& one) {
-    return std::tie(one.path, one.endpoint, one.bucket, one.prefix) ==
-           std::tie(store.path, store.endpoint, store.bucket, store.prefix);
-  });
-}
-
 // The files of `theirs` that a host with `own` must not get: they mean something else there.
 std::set<std::string> UnsharedFiles(const config::Config& own, const config::Config& theirs) {
   std::set<std::string> paths = OwnSecretFilesOf(own);
   paths.merge(OwnSecretFilesOf(theirs));
   for (const config::Store& store : own.stores) {
-    if (!HasSameStore(theirs, store)) continue;
+    if (provision::FindSameStore(theirs, store) == nullptr) continue;
     paths.erase(store.credentials.where);
     paths.erase(store.prune_credentials_file);
   }
@@ -116,12 +109,6 @@ void AddOperatorsCredentials(const config::Config& config, const KeeperKeys& key
 }
 
 }  // namespace
-
-std::string KeeperCommand(const Setup& setup, const std::string& verb, const std::string& cluster) {
-  const bool usual = setup.keeper_config == Setup().keeper_config;
-  return fmt::format("engram-keeper {} {}{}", verb, text::ShellQuote(cluster),
-                     usual ? "" : " --config " + text::ShellQuote(setup.keeper_config));
-}
 
 std::set<std::string> OwnSecretFilesOf(const config::Config& config) {
   std::set<std::string> paths;
@@ -161,7 +148,7 @@ absl::StatusOr<KeeperFiles> KeeperFilesFrom(const KeeperSources& sources, const 
   const config::Config& config = loaded.config;
   text = WithAddresses(text, {{config.listen, listen}});
   for (const config::Store& store : current.config.stores) {
-    if (HasSameStore(config, store)) continue;
+    if (provision::FindSameStore(config, store) != nullptr) continue;
     made.warnings.push_back(fmt::format("its {} lacks the store {}, which another keeper has",
                                         config_path, config::PortableLocation(store).location));
   }

@@ -46,7 +46,4 @@ absl::StatusOr<KeeperFiles> KeeperFilesFrom(const KeeperSources& sources, const 
                                             const Renames& addresses, const std::string& listen,
                                             const KeeperKeys& keys);
 
-// A command for the host with this setup.
-std::string KeeperCommand(const Setup& setup, const std::string& verb, const std::string& cluster);
-
 }  // namespace recover

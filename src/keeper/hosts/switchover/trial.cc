@@ -97,14 +97,14 @@ engine::Step FlagsStep(std::span<const Change> changes, const Server& target) {
 }
 
 engine::Step BackupStep(const engine::Node& node, const std::string& cluster) {
-  const std::string line = provision::KeeperCommand(node, "backup", cluster);
+  const std::string line = provision::KeeperCommand(node.setup, "backup", cluster);
   return {
       .title = "Take a snapshot on " + node.name,
       .tasks = {LongScript(node, provision::HostFunctions() + line, line, "every store has it")}};
 }
 
 engine::Step DrillStep(const Change& change, const Server& target, const std::string& cluster) {
-  const std::string line = provision::KeeperCommand(*change.node, "drill run", cluster);
+  const std::string line = provision::KeeperCommand(change.node->setup, "drill run", cluster);
   const std::string script = fmt::format("{}drill() {{ {} \"$@\"; }}\n{}",
                                          TargetPrologue(change, target), line, kDrillOnTarget);
   return {.title = fmt::format("Run a drill of that snapshot on {}", target.Text()),
