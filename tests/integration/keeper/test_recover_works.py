@@ -46,6 +46,18 @@ def add_api_server(host: Host, *flags: str) -> Path:
     return state
 
 
+def test_an_api_server_that_is_ready_but_cannot_read_fails_the_check(plane: Plane) -> None:
+    state = add_api_server(plane.members[0])
+    backed_up(plane)
+    objects = {"/apis/apiregistration.k8s.io/v1/apiservices": {"items": [{"spec": {"group": "apps", "version": "v1"}}]},
+               "/apis/apps/v1": {"resources": [{"name": "deployments", "verbs": ["watch"]}]}}
+    state.write_text(json.dumps(objects))
+    assert plane.run("--check").returncode == 0
+    state.write_text(json.dumps({**objects, "failing": ["/apis/apps/v1/deployments/engram-absent"]}))
+    done = plane.run("--check", "--timeout=3s")
+    assert done.returncode != 0 and "cannot read deployments" in done.stderr
+
+
 def test_a_new_address_reaches_kube_proxy_and_the_new_keeper_reads_the_old_backups(plane: Plane) -> None:
     (old,) = plane.members
     for path in ("/etc/kubernetes/kubelet.conf", "/var/lib/kubelet/config.yaml"):

@@ -23,4 +23,8 @@ absl::StatusOr<ApiClient> ConnectApi(const engine::Fleet& fleet, const std::stri
 // One attempt. Unavailable, with the checks that fail.
 absl::Status IsReady(const drill::KubeApi& api);
 
+// Until it is ready, and has read from its member for every resource that it stores. Each has a
+// connection that backs off by itself, so /readyz passes up to minutes earlier.
+absl::Status AwaitReading(const engine::Fleet& fleet, const drill::KubeApi& api);
+
 }  // namespace recover

@@ -185,7 +185,7 @@ class Checker {
     }
     if (!OnEach("API servers", servers, fmt::format("{} ready", servers.size()), [&](size_t i) {
           if (!clients[i].ok()) return clients[i].status();
-          return fleet_.Await([&] { return IsReady(clients[i]->api); });
+          return AwaitReading(fleet_, clients[i]->api);
         })) {
       return;
     }

@@ -1,6 +1,5 @@
-// An API server has a connection to its member for each resource, and each backs off by itself
-// while the member is down. So /readyz passes up to minutes before it serves all of them again, and
-// the next member must not be stopped on its word. Blocking; thread-safe.
+// The next member must not be stopped until this one's API server works again. Blocking;
+// thread-safe.
 #pragma once
 
 #include "absl/status/status.h"
