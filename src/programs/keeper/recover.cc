@@ -14,6 +14,7 @@
 #include "ops/command_target.h"
 #include "ops/kit.h"
 #include "ops/plan.h"
+#include "release_flags.h"
 #include "restoring.h"
 #include "text/escape.h"
 
@@ -29,6 +30,8 @@ constexpr FlagSpec kRecoverFlags[] = {
      .help = "NAME=SSH-DESTINATION: where a member is; a new host declares the old one gone "
              "(repeatable)"},
     kGoneFlag,
+    kFromFlag,
+    kImageFlag,
     kSshFlag,
     kJobYesFlag,
     {.name = "check", .type = FlagType::kBool, .help = "only check the members and Kubernetes"},
@@ -137,6 +140,8 @@ int RunRecover(const Invocation& invocation) {
   const auto result =
       ops::Recover(session.context(), {.point = has_point ? std::optional(point) : std::nullopt,
                                        .hosts = *hosts,
+                                       .from = flags.String(kFromFlag.name),
+                                       .image = flags.String(kImageFlag.name),
                                        .judge = ServersJudge(session.env.files, session.env.clock),
                                        .ask_unproven = QuestionAboutUnproven(session),
                                        .check_only = flags.Bool("check"),

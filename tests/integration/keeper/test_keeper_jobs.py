@@ -3,7 +3,6 @@ import itertools
 import json
 import shutil
 import signal
-import subprocess
 
 import pytest
 from engram_testing import wait_for
@@ -299,9 +298,6 @@ def test_the_first_kit_recovers_a_cluster_after_a_rotation_and_a_move(new_plane,
     (new,) = plane.members
     plane.issue(new.path(PKI), new.address)  # the bundle of a unit has no key of a CA
     new.sh(f"chown -R engram {PKI}")
-    # `recover` brings a host no programs.
-    programs = ["local", *(f"opt/{path.name}" for path in old.path("/opt").glob("engram*")), "etc/systemd/system/engram-keeper.service"]
-    subprocess.run(["cp", "-a", "--parents", *programs, new.disk], cwd=old.disk, check=True)
     assert json.loads(operator.ok(*job(operator, plane, "recover", flag, "--yes", "-o", "json")))["passed"]
     check_whole(plane.members, ["/last-day"])
     assert sorted(operator.folder.glob("recovery-kit*")) == [operator.kit]

@@ -7,8 +7,9 @@ import pytest
 from engram_testing import wait_for
 from harness.lab.images import ARCHITECTURE
 from harness.newer_build import newer_version, version
-from harness.ssh_hosts import PKI
+from harness.ssh_hosts import MANIFESTS, PKI
 from switch_site import ENGRAM, ETCD, MANIFEST, Site, launcher
+from test_recover import check_whole, move
 
 USAGE, UNREACHABLE, UNSAFE = 1, 2, 6
 # Parts of the commands for a host: noting what puts its member back, waiting for the new server, and the end of its move.
@@ -43,6 +44,31 @@ def test_a_switch_is_finished_after_kills_and_a_member_that_fails_is_put_back(si
         assert host.path(f"{PKI}/cluster-record").exists() and site.status(host)["storageVersion"] == "3.7.0"
         assert not host.path("/opt/.engram-trial").exists()
     assert json.loads(site.switch("--to=engram", "-o", "json"))["result"] == "nothing to do"
+
+
+def test_recover_brings_a_new_host_the_image_of_a_switch(tmp_path):
+    with Site(tmp_path, names=("m1",)) as site:
+        site.download()
+        site.switch("--to=engram")
+        plane, name = site.plane, f"etcd:3.7.3-engram.{version()}"
+        plane.put("/kept")
+        site.hosts[0].sh("engram-keeper bundle take; engram-keeper backup")
+        flag = move(plane, site.hosts[0].wipe())
+        (new,) = plane.members
+        new.sh(f"mkdir -p {MANIFESTS}")  # as the kubelet's package does
+        assert f"m1: it lacks the image localhost/engram/{name}" in plane.refusal(UNREACHABLE, flag)
+        assert "--image" in plane.refusal(USAGE, flag, "--image=no name")
+        assert "cannot pull" in plane.refusal(UNREACHABLE, flag, f"--image=registry.example/{name}")
+        assert not [path for path in new.path("/etc/kubernetes").rglob("*") if path.is_file()]
+        report = plane.recover(flag, f"--from={site.folder}")
+        assert "-oci.tar" in report["steps"][0]["name"]
+        plane.signers += report["new_signers"]
+        check_whole(plane.members, ["/kept"])
+
+        new.sh("engram-keeper bundle take; engram-keeper backup")
+        new.wipe().start().sh(f"mkdir -p {MANIFESTS}")
+        plane.recover("--image=" + site.publish(f"registry.example/{name}", launcher("/opt/bin/engram")))
+        check_whole(plane.members, ["/kept"])
 
 
 def test_bad_input_gets_one_line_and_touches_no_member(site):

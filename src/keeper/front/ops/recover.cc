@@ -17,11 +17,13 @@
 #include "ops/command_target.h"
 #include "ops/recover_keys.h"
 #include "ops/recover_stores.h"
+#include "provision/archives.h"
 #include "provision/keeper_steps.h"
 #include "recover/checks.h"
 #include "recover/inspect.h"
 #include "recover/quota.h"
 #include "recover/scripts.h"
+#include "recover/supplies.h"
 #include "repository/audit.h"
 #include "repository/keys_in_force.h"
 #include "repository/recoveries.h"
@@ -311,6 +313,10 @@ class RecoveryRun {
           HostFailure(recover::CheckQuota(fleet_, point->Reader(), point->db_bytes(), &plan)));
     }
     RETURN_IF_ERROR(HostFailure(recover::Preflight(fleet_, plan, point ? point->db_bytes() : 0)));
+    const absl::Status supplied =
+        recover::PlanSupply(fleet_, {request_.from, request_.image, ENGRAM_VERSION}, &plan);
+    if (!person_.print_only) RETURN_IF_ERROR(HostFailure(supplied));
+    if (!supplied.ok()) plan.warnings.emplace_back(base::Message(supplied));
     for (const std::string& warning : plan.warnings) context_.messages.Warn(warning);
     if (person_.print_only) return absl::OkStatus();
     const base::Duration shown = clock_.Monotonic();
@@ -361,7 +367,7 @@ class RecoveryRun {
                         .members = plan.members,
                         .steps = executed.steps,
                         .waited_for_services = executed.waited_for_services});
-    person_.progress(fmt::format("[{0}/{0}] Check the cluster", plan.steps.size() + 1));
+    person_.progress(fmt::format("[{0}/{0}] Check the cluster", plan.StepCount()));
     recover::CheckCluster(fleet_, plan.members, plan.journal.cluster_id, seen_.known.revision,
                           plan.journal, OnCheck());
     report.rto = clock_.Wall() - plan.journal.began;
@@ -455,6 +461,12 @@ absl::StatusOr<RecoverResult> Recover(const Context& context, const RecoverReque
     return Failure(
         kUsage, fmt::format("--host {}: give NAME=SSH-DESTINATION", request.hosts.hosts.front()));
   }
+  if (!request.image.empty() && !request.image.ends_with(".tar") &&
+      !provision::IsImageName(request.image)) {
+    return Failure(
+        kUsage, fmt::format("--image {}: give REGISTRY/PATH:TAG, or an archive that ends in .tar",
+                            request.image));
+  }
   const catalog::Time began = context.env.clock.Wall();
   ASSIGN_OR_RETURN(const auto scratch,
                    maintenance::ScratchFolder::Make(context.env, context.config.state_dir));
@@ -478,6 +490,8 @@ nlohmann::json ToJson(const RecoverResult& result) {
   nlohmann::json out = {{"action", recover::ActionName(journal.action)},
                         {"members", recover::MembersJson(result.plan.members)},
                         {"steps", nlohmann::json::array()}};
+  for (const engine::Step& step : result.plan.supply)
+    out["steps"].push_back({{"name", step.title}});
   for (const recover::Step& step : result.plan.steps) {
     out["steps"].push_back({{"name", recover::StepTitle(step.kind)}});
   }

@@ -19,6 +19,7 @@ namespace ops {
 struct RecoverRequest {
   std::optional<PointRequest> point;  // not set: the newest data, if any has to be restored
   HostsRequest hosts;                 // only members are named
+  std::string from = ".", image;      // see recover::Supplies
   recover::Judge judge;
   AskUnproven ask_unproven = {};  // empty: `latest` is refused instead
   bool check_only = false;

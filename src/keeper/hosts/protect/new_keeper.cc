@@ -15,6 +15,7 @@
 #include "engine/remote.h"
 #include "engine/scripts.h"
 #include "kube/object.h"
+#include "provision/supply.h"
 #include "text/escape.h"
 
 namespace protect {
@@ -22,15 +23,6 @@ namespace {
 
 constexpr char kKeeperManifest[] = "/etc/kubernetes/manifests/engram-keeper.yaml";
 constexpr char kInitResult[] = "/run/engram-keeper.init";
-
-// The tarball and `cmake --install` have the unit beside the programs.
-constexpr char kInstallUnit[] = R"sh(program=$(readlink -f "$(command -v engram-keeper)")
-unit=${program%/bin/*}/lib/systemd/system/engram-keeper.service
-[ -e "$unit" ] || fail "it has no unit engram-keeper.service, and $unit is missing: install the package or the tarball"
-id engram-keeper >/dev/null 2>&1 || useradd --system --user-group --shell /usr/sbin/nologin engram-keeper
-install -D -m 644 "$unit" /etc/systemd/system/.engram-keeper.service
-mv /etc/systemd/system/.engram-keeper.service /etc/systemd/system/engram-keeper.service
-)sh";
 
 // Of each voter; only its own if the members cannot be told apart, as when all say localhost.
 std::vector<std::string> EndpointsFor(const engine::Survey& survey, const engine::Node& node) {
@@ -154,8 +146,7 @@ std::vector<engine::Task> SetUpKeeper(const engine::Node& node, std::vector<std:
   const auto add = [&](auto action, const char* done = "") {
     tasks.push_back({node.name, node.destination, std::move(action), done});
   };
-  if (!GetsPod(node) && !node.host.keeper_installed)
-    add(engine::Script{provision::HostFunctions() + kInstallUnit});
+  if (!GetsPod(node) && !node.host.keeper_installed) add(provision::InstallKeeperUnit());
   const std::string& config = node.setup.keeper_config;
   const std::string folder = base::DirName(config);
   if (node.host.files.contains(config)) {

@@ -28,7 +28,7 @@ constexpr char kInstallFacts[] =
 fi
 if command -v tar >/dev/null && command -v gzip >/dev/null; then fact unpacks 1; fi
 if command -v crictl >/dev/null; then fact crictl 1; fi
-if [ -d /etc/kubernetes/manifests ] && command -v ctr >/dev/null && listed=$(images ls 2>/dev/null); then
+if { [ -d /etc/kubernetes/manifests ] || command -v kubelet >/dev/null; } && command -v ctr >/dev/null && listed=$(images ls 2>/dev/null); then
   fact containerd 1
   printf '%s\n' "$listed" | while read -r name _ digest _; do fact image "$name $digest"; done
 fi

@@ -60,6 +60,15 @@ for program in engramctl engramutl engram-keeper; do point "/usr/local/bin/$prog
 sync /opt /usr/local/bin
 )sh";
 
+// The tarball and `cmake --install` have the unit beside the programs.
+constexpr char kInstallUnit[] = R"sh(program=$(readlink -f "$(command -v engram-keeper)")
+unit=${program%/bin/*}/lib/systemd/system/engram-keeper.service
+[ -e "$unit" ] || fail "it has no unit engram-keeper.service, and $unit is missing: install the package or the tarball"
+id engram-keeper >/dev/null 2>&1 || useradd --system --user-group --shell /usr/sbin/nologin engram-keeper
+install -D -m 644 "$unit" /etc/systemd/system/.engram-keeper.service
+mv /etc/systemd/system/.engram-keeper.service /etc/systemd/system/engram-keeper.service
+)sh";
+
 absl::Status NodeLacks(const engine::Node& node, std::string_view what) {
   return absl::FailedPreconditionError(fmt::format("{}: {}", node.name, what));
 }
@@ -182,5 +191,7 @@ absl::Status BringPrograms(const Release& release, std::span<const engine::Node>
   plan->steps.push_back(std::move(step));
   return absl::OkStatus();
 }
+
+engine::Script InstallKeeperUnit() { return {HostFunctions() + kInstallUnit}; }
 
 }  // namespace provision

@@ -36,4 +36,7 @@ absl::Status BringImage(const Image& image, std::span<const engine::Node> nodes,
 absl::Status BringPrograms(const Release& release, std::span<const engine::Node> nodes,
                            engine::Plan* plan);
 
+// For a host that has the programs, and no engram-keeper.service.
+engine::Script InstallKeeperUnit();
+
 }  // namespace provision

@@ -99,21 +99,27 @@ class Executor {
         stepper_(fleet, progress, plan->journal.token) {}
 
   absl::StatusOr<Executed> Run(absl::FunctionRef<absl::Status()> before_keepers) {
+    size_t number = 0;
+    for (const engine::Step& step : plan_.supply) {
+      const base::Duration began = fleet_.clock().Monotonic();
+      const absl::Status taken = stepper_.Take(step, ++number, plan_.StepCount());
+      RETURN_IF_ERROR(base::Annotate(taken, fmt::format("step {}", number)));
+      executed_.steps.push_back({.name = step.title, .took = fleet_.clock().Monotonic() - began});
+    }
     RETURN_IF_ERROR(FinishEarlierCommit());
     RETURN_IF_ERROR(RecordJournal(fleet_, plan_));
     bool called = false;
-    for (size_t i = 0; i < plan_.steps.size(); ++i) {
-      const Step& step = plan_.steps[i];
+    for (const Step& step : plan_.steps) {
       if (step.kind > Step::Kind::kStartApiServers && !std::exchange(called, true))
         RETURN_IF_ERROR(before_keepers());
       const std::string title = StepTitle(step.kind);
       const base::Duration began = fleet_.clock().Monotonic();
-      const absl::Status taken = Take(step, i + 1);
+      const absl::Status taken = Take(step, ++number);
       // Kubernetes comes first; the checks report this.
       if (step.kind == Step::Kind::kStartKeepers) {
         executed_.keepers = taken;
       } else {
-        RETURN_IF_ERROR(base::Annotate(taken, fmt::format("step {}", i + 1)));
+        RETURN_IF_ERROR(base::Annotate(taken, fmt::format("step {}", number)));
       }
       const base::Duration took = fleet_.clock().Monotonic() - began;
       executed_.steps.push_back({.name = title, .took = took});
@@ -140,7 +146,7 @@ class Executor {
   absl::Status Take(const Step& step, size_t number) {
     const engine::Step typed{.title = StepTitle(step.kind), .tasks = TasksOf(step)};
     if (step.kind == Step::Kind::kSwap) RETURN_IF_ERROR(Commit());
-    return stepper_.Take(typed, number, plan_.steps.size() + 1);
+    return stepper_.Take(typed, number, plan_.StepCount());
   }
 
   std::vector<engine::Task> TasksOf(const Step& step) {

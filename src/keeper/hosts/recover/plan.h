@@ -9,6 +9,7 @@
 #include <vector>
 
 #include "absl/status/statusor.h"
+#include "engine/plan.h"
 #include "recover/journal.h"
 #include "recover/keepers.h"
 #include "recover/roster.h"
@@ -68,12 +69,15 @@ struct Plan {
   bool by_hand = false;  // no host was read, so any may have an API server; see assume.h
   std::vector<Member> members;
   std::vector<Step> steps;
+  std::vector<engine::Step> supply;  // programs and images, before those steps; see supplies.h
   std::vector<std::string> warnings;
   bool doubts = false;       // a member with data did not respond, and may have come up since
   bool ends_others = false;  // the timelines of other clusters, from `journal.replaces` on
 
   // Whether no host of the old cluster is part of it, so that nobody has seen that cluster stop.
   bool LeavesAllHosts() const;
+  // The checks are the last.
+  size_t StepCount() const { return supply.size() + steps.size() + 1; }
 };
 
 struct Request {

@@ -101,14 +101,17 @@ std::string PlanText(const Plan& plan, const std::string& cluster) {
   lines.push_back(fmt::format("Old data is kept in {}{} inside each data directory.",
                               restore::kOldDataPrefix, journal.token));
   lines.emplace_back();
+  size_t number = 0;
+  for (const engine::Step& step : plan.supply)
+    lines.push_back(fmt::format("{:2}. {}", ++number, step.title));
   for (size_t i = 0; i < plan.steps.size(); ++i) {
     std::vector<std::string> names;
     for (const size_t member : plan.steps[i].members)
       names.push_back(plan.members[member].seat.name);
-    lines.push_back(fmt::format("{:2}. {}{}{}", i + 1, StepTitle(plan.steps[i].kind),
+    lines.push_back(fmt::format("{:2}. {}{}{}", ++number, StepTitle(plan.steps[i].kind),
                                 names.empty() ? "" : ": ", fmt::join(names, ", ")));
   }
-  lines.push_back(fmt::format("{:2}. Check the cluster", plan.steps.size() + 1));
+  lines.push_back(fmt::format("{:2}. Check the cluster", plan.StepCount()));
   out += "\n" + MemberTable(plan.members) + "\n";
   for (const std::string& line : lines) out += text::Escape(line) + "\n";
   return out;
