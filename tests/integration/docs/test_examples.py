@@ -8,7 +8,8 @@ from engram_testing import BIN, ENGRAM, ROOT, commands_in_help, free_port, runni
 
 PAGES = ["README.md", "docs/operations.md", "docs/monitoring.md"]
 KEEPER_PAGES = ["docs/keeper/README.md", "docs/keeper/commands.md", "docs/keeper/configuration.md", "docs/keeper/formats.md", "docs/keeper/disasters.md",
-                "docs/keeper/kit.md", "docs/keeper/rights.md", "docs/keeper/json.md", "docs/internals/keeper.md"]
+                "docs/keeper/kit.md", "docs/keeper/rights.md", "docs/keeper/json.md",
+                *sorted(str(page.relative_to(ROOT)) for page in ROOT.glob("docs/internals/keeper*.md"))]
 
 
 def blocks(page):
