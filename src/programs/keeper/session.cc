@@ -166,12 +166,9 @@ bool HasSwitch(const Session& session, std::string_view flag) {
 }
 
 // Whether the command sets out to restore. Its first entry says so, since it may have no last one.
+// `recover` leaves records of its own.
 bool IsRestoring(const Invocation& invocation, const Session& session) {
   const std::string_view name = invocation.command->name;
-  if (name == "recover") {
-    return !HasSwitch(session, "check") && !HasSwitch(session, "history") &&
-           !HasSwitch(session, "rehearsal");
-  }
   return name == "restore" || name == "apply" || (name == "undelete" && HasSwitch(session, "yes"));
 }
 

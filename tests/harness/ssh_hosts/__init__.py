@@ -187,6 +187,10 @@ class Plane(contextlib.AbstractContextManager):
     def put(self, key):
         return wait_for(f"a put of {key}", lambda: self.members[0].ctl("put", key, "x"))["header"]["revision"]
 
+    def reports(self):
+        """Those of recoveries and checks that the store has."""
+        return [path for path in self.folder.glob("store/prod=recoveries/*.json") if not path.name.endswith("-begun.json")]
+
     def back_up(self):
         self.members[0].sh("engram-keeper backup")
 

@@ -59,7 +59,7 @@ def test_the_report_of_a_real_recovery_that_lost_nothing(tmp_path, cleanup):
     host.sh(f"rm -r {host.data_dir}/member")
     plane.recover()
     host.sh("systemctl start engram-keeper")  # which signs the report
-    wait_for("the report", lambda: list(plane.folder.glob("store/prod=recoveries/*")))
+    wait_for("the report", plane.reports)
 
     source = (f"--store={plane.folder}/store", f"--identity={plane.keys.recovery}", f"--trusted-signer={plane.keys.signer}")
     with ui(*source) as (url, token), chromium() as browser, watched_page(browser, url) as (page, _):

@@ -192,7 +192,7 @@ def test_new_hosts_get_the_cluster_and_keepers_from_the_store_alone(new_plane):
     # Without the new signer, only the backups from before would be found.
     plane.put("/later")
     plane.back_up()
-    wait_for("the keeper to record the report", lambda: list(plane.folder.glob("store/prod=recoveries/*")))
+    wait_for("the keeper to record the report", plane.reports)
     for host in plane.members:
         host.wipe(host.data_dir).start()
     assert "--trusted-signer" in plane.run("--yes", *flags).stderr
@@ -341,7 +341,7 @@ def test_a_check_is_recorded_where_the_last_release_ignores_it(plane):
     assert "m3: cannot be reached" in plane.refusal(UNPROVEN, "--check")
     first = plane.members[0]
     first.write(f"{MANIFESTS}/keeper.yaml", json.dumps({"kind": "Pod", "spec": {"containers": [{"command": ["engram-keeper", "run"]}]}}))
-    wait_for("both reports", lambda: len(list(plane.folder.glob("store/prod=recoveries/*.json"))) == 2)
+    wait_for("both reports", lambda: len(plane.reports()) == 2)
     assert sorted(re.findall(r" check +(\w+)", plane.run("--history").stdout)) == ["FAILED", "passed"]
 
     source = [f"--store={plane.folder}/store", f"--identity={plane.keys.recovery}", f"--trusted-signer={plane.keys.signer}"]
@@ -349,7 +349,7 @@ def test_a_check_is_recorded_where_the_last_release_ignores_it(plane):
     verified = subprocess.run([release_program("e091f35", "engram-keeper"), "verify", "--all", *source], env={"TMPDIR": str(plane.folder)},
                               capture_output=True, text=True)
     assert verified.returncode == 0 and "recoveries" not in verified.stdout + verified.stderr, verified
-    report = next(plane.folder.glob("store/prod=recoveries/*.json"))
+    report = plane.reports()[0]
     report.write_text(report.read_text().replace('"check"', '"other"'))
     forged = plane.run("--history")
     assert report.name in forged.stderr and "other" not in forged.stdout

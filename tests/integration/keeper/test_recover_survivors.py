@@ -60,6 +60,31 @@ def test_at_equal_revisions_the_later_raft_index_wins(plane: Plane, newer: str) 
     assert host.ctl("role", "list")["roles"] == ["later"]
 
 
+def test_a_recovery_is_in_the_report_from_its_first_change_with_all_who_ran_it(plane: Plane, monkeypatch: pytest.MonkeyPatch) -> None:
+    (host,) = plane.create(names=("m1",)).members
+    good = plane.put("/good")
+    plane.back_up()
+    plane.put("/bad")
+    assert plane.run("--to", good).returncode == UNSAFE
+
+    def listed(count: int) -> list[dict[str, str]]:
+        host.sh("systemctl start engram-keeper")  # which brings the records to the store
+        wait_for("the records", lambda: len(list(plane.folder.glob("store/prod=recoveries/*.json"))) == count)
+        program, _, *flags = (word for word in plane.command() if word != plane.ssh_flag())
+        report = subprocess.run([program, "report", *flags, "-o", "json"], env={**os.environ, "TMPDIR": str(plane.folder)}, capture_output=True, check=True)
+        return list(json.loads(report.stdout)["clusters"][0]["restores"])
+
+    monkeypatch.setenv("SUDO_USER", "alice")
+    with plane.hook("case $2 in *'restored member is gone'*) exit 255;; esac"):
+        plane.refusal(UNREACHABLE, "--to", good)
+    (unfinished,) = listed(1)
+    assert unfinished["unfinished"] and unfinished["who"].endswith("sudo by alice")
+    monkeypatch.setenv("SUDO_USER", "bob")
+    plane.recover("--to", good)
+    (done,) = listed(3)
+    assert done["succeeded"] and done["at"] == unfinished["at"] and "alice; then" in done["who"] and done["who"].endswith("bob")
+
+
 def test_a_loss_is_reported_only_as_far_as_it_is_known(plane: Plane) -> None:
     (host,) = plane.create(names=("m1",)).members
     plane.put("/backed-up")
@@ -83,7 +108,7 @@ def test_a_loss_is_reported_only_as_far_as_it_is_known(plane: Plane) -> None:
     assert "RPO at most" in plane.run("--yes", "--to", before).stdout
 
     host.sh("systemctl start engram-keeper")  # which brings the reports to the store
-    wait_for("the reports", lambda: len(list(plane.folder.glob("store/prod=recoveries/*"))) == 3)
+    wait_for("the reports", lambda: len(plane.reports()) == 3)
     reports = json.loads(plane.run("--history", "-o", "json").stdout)
     assert [(report["revisions_lost"], report["loss_exact"]) for report in reports] == [(2, False), (0, False), (0, True)]
     assert [report["loss"] for report in reports] == ["possible", "none_known", "none"]

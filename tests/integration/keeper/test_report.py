@@ -72,6 +72,9 @@ def write_past(folder, root, days):
     at(lost + 96, fleet.tell, ops[0], "recovery", name=time.strftime("%Y%m%dT%H%M%SZ-token.json", time.gmtime(fleet.time(lost + 90))),
        report={"action": "restore", "by": "ann@laptop", "began": rfc3339(fleet.time(lost + 90)), "passed": True, "rto_seconds": 301.5, "revision": 4711,
                "source": "the backups", "rpo_seconds": 5400, "loss": "none_known", "steps": [{"name": "stage", "passed": True}]})
+    for began, ran, by in ((190, 191, "bo@laptop"), (190, 190, "al@laptop"), (195, 195, "cy@laptop")):
+        at(lost + 200, fleet.tell, ops[0], "recovery", name=time.strftime(f"%Y%m%dT%H%M%SZ-{ran}-begun.json", time.gmtime(fleet.time(lost + began))),
+           report={"action": "rollback", "by": by, "began": rfc3339(fleet.time(lost + began)), "at": rfc3339(fleet.time(lost + ran))})
     at(lost + 200, fleet.tell, ops[0], "recovery", name=time.strftime("%Y%m%dT%H%M%SZ-back.json", time.gmtime(fleet.time(lost + 190))),
        report={"action": "rollback", "by": "bo@laptop", "began": rfc3339(fleet.time(lost + 190)), "passed": True, "rto_seconds": 60, "revision": 4712,
                "source": "the backups", "rpo_seconds": 3, "revisions_lost": 0, "loss": "possible", "lost": "what was written until the stop"})
@@ -136,7 +139,8 @@ def test_forty_days_of_three_clusters_agree_to_the_minute(fleet, seed):
     assert search["restores"] == [] and search["at_risk"][-1]["causes"][0]["keepers"] == ["node3"]
     assert [{name: one.get(name) for name in ("action", "who", "rto_seconds", "rpo_seconds", "lost")} for one in ops["restores"]] == [
         {"action": "recover", "who": "ann@laptop", "rto_seconds": 301.5, "rpo_seconds": None, "lost": "no known loss"},
-        {"action": "recover", "who": "bo@laptop", "rto_seconds": 60, "rpo_seconds": 3, "lost": "what was written until the stop"}]
+        {"action": "recover", "who": "al@laptop; then bo@laptop", "rto_seconds": 60, "rpo_seconds": 3, "lost": "what was written until the stop"},
+        {"action": "recover", "who": "cy@laptop", "rto_seconds": None, "rpo_seconds": None, "lost": None}]
 
 
 def test_so_does_any_part_of_them(fleet, seed):
@@ -396,7 +400,7 @@ def test_the_verdicts_of_another_keeper_are_missed(member, keeper, new_keeper):
         assert theirs.name in keeper.fails(DAMAGED, command).out
 
 
-def test_a_command_that_was_interrupted_or_left_a_recovery_half_done_is_listed(new_fake_kube):
+def test_a_command_that_was_interrupted_is_listed(new_fake_kube):
     kube = new_fake_kube()
     keeper = kube.keeper
     kube.add("Secret", "db", data={})
@@ -407,12 +411,16 @@ def test_a_command_that_was_interrupted_or_left_a_recovery_half_done_is_listed(n
         undelete.kill()
         undelete.communicate()
     keeper.ok("undelete", "secret/db", "-n", "shop", "--at", "latest")
-    keeper.fails(USAGE, "recover", "--check", "--history")
-    keeper.fails(USAGE, "recover", "--unproven")
-    failed = keeper.run("recover", "--yes", "--ssh", shutil.which("false"))
-    assert failed.code not in (rig.OK, USAGE), failed
-    assert [(one["action"], one["succeeded"], "unfinished" in one) for one in keeper.json("report")["clusters"][0]["restores"]] == [
-        ("undelete", False, True), ("recover", False, False)]
+    assert keeper.run("recover", "--yes", "--ssh", shutil.which("false")).code != rig.OK  # before it changed anything
+    assert [(one["action"], one["succeeded"], "unfinished" in one) for one in keeper.json("report")["clusters"][0]["restores"]] == [("undelete", False, True)]
+
+
+def test_a_bucket_that_is_down_beside_a_folder_is_a_warning(keeper, s3):
+    bucket = {"name": "bucket", "type": "s3", "endpoint": s3.url, "bucket": "backups"}
+    keeper.configure(stores=[*keeper.stores, bucket], env={**os.environ, "AWS_ACCESS_KEY_ID": "tester", "AWS_SECRET_ACCESS_KEY": "not-a-secret"})
+    keeper.ok("backup")
+    keeper.configure(stores=[keeper.stores[0], {**bucket, "endpoint": f"http://127.0.0.1:{rig.free_port()}"}])
+    assert keeper.ok("report").err.count("warning: store bucket") == 1
 
 
 def test_a_missing_part_of_the_audit_log_makes_it_incomplete(keeper):

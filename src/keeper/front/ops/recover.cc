@@ -12,6 +12,7 @@
 #include "agent/ended_timelines.h"
 #include "agent/verdict.h"
 #include "base/status.h"
+#include "base/time_text.h"
 #include "maintenance/scratch.h"
 #include "ops/backups.h"
 #include "ops/command_target.h"
@@ -31,6 +32,7 @@
 #include "restore/loss.h"
 #include "restore/members.h"
 #include "restore/owner.h"
+#include "text/escape.h"
 #include "text/format.h"
 
 namespace ops {
@@ -334,6 +336,7 @@ class RecoveryRun {
     for (const recover::Member& member : plan.members) {
       if (member.unproven) started_.insert(member.destination);
     }
+    RecordBeginning(plan);
     const auto executed = recover::Execute(
         fleet_, seen_, point ? CountingReader(*point) : recover::StoreReader(), request_.judge,
         person_.progress,
@@ -411,28 +414,56 @@ class RecoveryRun {
     }
   }
 
-  // By this machine if it can sign, else by a keeper.
+  void RecordBeginning(const recover::Plan& plan) const {
+    const catalog::Time began = plan.journal.began;
+    const std::string name =
+        fmt::format("{}-{:08x}{}", base::CompactUtc(began), context_.env.random.Next() & 0xffffffff,
+                    repository::kRecoveryBegunEnding);
+    const nlohmann::json json = {{"action", recover::ActionName(plan.journal.action)},
+                                 {"began", base::Rfc3339(began)},
+                                 {"at", base::Rfc3339(clock_.Wall())},
+                                 {"by", text::Escape(by_)}};
+    const absl::Status recorded = Record(name, json, plan.members, /*beforehand=*/true);
+    if (recorded.ok()) return;
+    context_.messages.Warn(
+        fmt::format("the start of this run is not recorded: {}", base::Message(recorded)));
+  }
+
   void Record(const recover::Report& report) const {
+    const absl::Status recorded = Record(recover::ReportName(report), recover::ReportJson(report),
+                                         report.members, /*beforehand=*/false);
+    if (recorded.ok()) return;
+    context_.messages.Warn(fmt::format("the report is not recorded: {}", base::Message(recorded)));
+  }
+
+  // By this machine if it can sign, else by a keeper.
+  absl::Status Record(const std::string& name, const nlohmann::json& json,
+                      const std::vector<recover::Member>& members, bool beforehand) const {
     const auto is_spare = [](const auto& host) {
       return host.second.journal.has_value() && host.second.journal->rehearsal;
     };
-    if (request_.rehearsal || std::ranges::any_of(seen_.hosts, is_spare)) return;
-    const std::string name = recover::ReportName(report);
-    const nlohmann::json json = recover::ReportJson(report);
+    if (request_.rehearsal || std::ranges::any_of(seen_.hosts, is_spare)) return absl::OkStatus();
+    repository::OpenOptions options;
+    // The cluster may be down, and must not wait for a store.
+    if (beforehand) options.timeout = std::chrono::seconds(5);
     absl::Status recorded = repository::RecordRecovery(
-        Backups::Of(context_.env, context_.config, context_.cluster), name, json);
-    for (const recover::Member& member : report.members) {
+        Backups::Of(context_.env, context_.config, context_.cluster, options), name, json);
+    for (const recover::Member& member : members) {
       const auto config = recover::KeeperConfigOf(member.files, member.setup);
       if (recorded.ok() || !config.has_value()) continue;
       const std::string inbox = repository::RecoveryInbox(config->state_dir, context_.cluster.name);
+      // A new host's state directory is made by a later step, for the keeper's user.
+      const std::string guard =
+          beforehand ? fmt::format("[ -d {} ] || {{ echo 'it has no keeper yet' >&2; exit 1; }}\n",
+                                   text::ShellQuote(config->state_dir))
+                     : "";
       recorded =
           fleet_.remote(member.destination)
-              .Run(recover::HandOverScript(base::JoinPath(inbox, name)),
+              .Run(guard + recover::HandOverScript(base::JoinPath(inbox, name)),
                    {.input = json.dump(-1, ' ', true, nlohmann::json::error_handler_t::replace)})
               .status();
     }
-    if (recorded.ok()) return;
-    context_.messages.Warn(fmt::format("the report is not recorded: {}", base::Message(recorded)));
+    return recorded;
   }
 
   const Context& context_;

@@ -1,12 +1,12 @@
 #include "report/report.h"
 
 #include <fmt/format.h>
+#include <fmt/ranges.h>
 
 #include <algorithm>
 #include <chrono>
 #include <map>
 #include <nlohmann/json.hpp>
-#include <set>
 #include <utility>
 
 #include "base/status.h"
@@ -16,6 +16,7 @@
 #include "repository/audit_copies.h"
 #include "repository/kit_folder.h"
 #include "repository/named_records.h"
+#include "repository/recoveries.h"
 #include "text/format.h"
 #include "text/times.h"
 
@@ -23,8 +24,6 @@ namespace report {
 namespace {
 
 constexpr base::Duration kPeriodMax = std::chrono::days(3653);
-// A recovery begins within so long after its command, whose end may not be recorded.
-constexpr base::Duration kReportedWithin = std::chrono::minutes(10);
 
 // A drill that began before the period may fail within it.
 constexpr base::Duration kDrillLastsMax = std::chrono::hours(24);
@@ -114,26 +113,49 @@ std::optional<Restoration> RecoveryOf(const nlohmann::json& fields, catalog::Tim
   return recovery;
 }
 
+// All that is recorded of one recovery.
+struct RecoveryRecords {
+  std::optional<Restoration> report;
+  std::multimap<std::string, std::string> runs;  // who began each, by its time
+};
+
+Restoration JoinRecovery(catalog::Time began, const RecoveryRecords& records) {
+  Restoration recovery = records.report.value_or(
+      Restoration{.at = began,
+                  .action = "recover",
+                  .what = "unknown: it failed, was interrupted, or still runs",
+                  .ended = false});
+  std::vector<std::string> people;
+  for (const auto& [at, who] : records.runs) people.push_back(who);
+  if (!recovery.who.empty()) people.push_back(recovery.who);
+  people.erase(std::unique(people.begin(), people.end()), people.end());
+  recovery.who = fmt::format("{}", fmt::join(people, "; then "));
+  return recovery;
+}
+
 std::vector<Restoration> RecoveriesIn(const repository::RecordSource& source, const Period& period,
                                       std::vector<absl::Status>* problems) {
   const repository::Records records =
       repository::ReadRecords(source, "=recoveries/", "recovery", period.from, period.to);
   problems->insert(problems->end(), records.unlisted.begin(), records.unlisted.end());
   for (const auto& [name, why] : records.unread) problems->push_back(why);
-  // A recovery that is run again replaces its report, and a store may have missed that.
-  std::map<std::string, Restoration> by_name;
+  std::map<catalog::Time, RecoveryRecords> by_beginning;
   for (const repository::Record& record : records.read) {
     const nlohmann::json fields = repository::ParseFlatJson(record.line);
     const auto began = base::ParseRfc3339(repository::TextField(fields, "began"));
     if (!began.has_value()) {
       problems->push_back(absl::DataLossError(record.where + ": it is no report of a recovery"));
+    } else if (record.name.ends_with(repository::kRecoveryBegunEnding)) {
+      by_beginning[*began].runs.emplace(repository::TextField(fields, "at"),
+                                        repository::TextField(fields, "by"));
     } else if (const auto recovery = RecoveryOf(fields, *began)) {
-      Restoration& kept = by_name.try_emplace(record.name, *recovery).first->second;
-      if (kept.rto < recovery->rto) kept = *recovery;
+      // A recovery that is run again has a later report.
+      std::optional<Restoration>& kept = by_beginning[*began].report;
+      if (!kept.has_value() || kept->rto < recovery->rto) kept = recovery;
     }
   }
   std::vector<Restoration> recoveries;
-  for (auto& [name, recovery] : by_name) recoveries.push_back(std::move(recovery));
+  for (const auto& [began, own] : by_beginning) recoveries.push_back(JoinRecovery(began, own));
   return recoveries;
 }
 
@@ -150,26 +172,22 @@ void AddOwnRestores(const ops::Context& context, repository::StoredAudit* audit)
   }
 }
 
-// One run of a command that sets out to restore.
-struct AuditedRun {
-  catalog::Time began{0};
-  const repository::StoredAuditEntry* last = nullptr;  // its end, or else its beginning
-};
-
-std::vector<AuditedRun> RunsIn(const repository::StoredAudit& audit, const std::string& cluster) {
-  std::vector<AuditedRun> runs;
+// Of each run of a command that set out to restore: its end, or else its beginning.
+std::vector<const repository::StoredAuditEntry*> RunsIn(const repository::StoredAudit& audit,
+                                                        const std::string& cluster) {
+  std::vector<const repository::StoredAuditEntry*> runs;
   for (const repository::StoredAuditEntry& stored : audit.entries) {
     // A host's audit log covers all its clusters, and lies in the stores of each.
     const std::string& of = stored.entry.restored.cluster;
     if (of != cluster && repository::OwnerOfBackups(of) != cluster) continue;
-    const auto open = std::find_if(runs.rbegin(), runs.rend(), [&](const AuditedRun& run) {
-      return run.last->entry.outcome.empty() && run.last->entry.command == stored.entry.command &&
-             run.last->entry.who == stored.entry.who;
+    const auto open = std::find_if(runs.rbegin(), runs.rend(), [&](const auto* run) {
+      return run->entry.outcome.empty() && run->entry.command == stored.entry.command &&
+             run->entry.who == stored.entry.who;
     });
     if (stored.entry.outcome.empty() || open == runs.rend()) {
-      runs.push_back({stored.entry.at, &stored});
+      runs.push_back(&stored);
     } else {
-      open->last = &stored;
+      *open = &stored;
     }
   }
   return runs;
@@ -183,35 +201,37 @@ std::vector<Restoration> RestorationsIn(const ops::Context& context,
       repository::ReadAuditCopies(source, {.since = period.from, .only_restores = true});
   AddOwnRestores(context, &audit);
   problems->insert(problems->end(), audit.failures.begin(), audit.failures.end());
-  const std::vector<Restoration> reported = all;
-  for (const AuditedRun& run : RunsIn(audit, source.cluster)) {
-    const repository::AuditEntry& entry = run.last->entry;
-    const bool recovers = entry.restored.action == "recover";
-    const auto is_its_report = [&](const Restoration& told) {
-      return told.at <= entry.at + (entry.outcome.empty() ? kReportedWithin : base::Duration(0)) &&
-             told.at + told.rto.value_or(base::Duration(0)) >= run.began;
-    };
-    if (recovers && std::ranges::any_of(reported, is_its_report)) continue;
-    Restoration one{.at = entry.at,
-                    .action = entry.restored.action,
-                    .who = fmt::format("{} on {}", entry.who, run.last->host),
-                    .what = entry.restored.what,
-                    .command = entry.command,
-                    .succeeded = entry.outcome == repository::OutcomeOf(0),
-                    .ended = !entry.outcome.empty()};
-    if (!one.ended) {
-      one.what = "unknown: it was interrupted, or still runs";
-    } else if (one.what.empty()) {
-      // The other commands say what they have changed even if they fail.
-      if (!recovers || one.succeeded || entry.outcome == repository::OutcomeOf(ops::kUsage))
-        continue;
-      one.what = fmt::format("unknown: {}, perhaps after members were changed", entry.outcome);
-    }
-    all.push_back(std::move(one));
+  for (const repository::StoredAuditEntry* run : RunsIn(audit, source.cluster)) {
+    const repository::AuditEntry& entry = run->entry;
+    const bool ended = !entry.outcome.empty();
+    // A command says what it has changed even if it fails.
+    if (ended && entry.restored.what.empty()) continue;
+    all.push_back(
+        {.at = entry.at,
+         .action = entry.restored.action,
+         .who = fmt::format("{} on {}", entry.who, run->host),
+         .what = ended ? entry.restored.what : "unknown: it was interrupted, or still runs",
+         .command = entry.command,
+         .succeeded = entry.outcome == repository::OutcomeOf(0),
+         .ended = ended});
   }
   std::erase_if(all, [&](const Restoration& one) { return !IsIn(period, one.at); });
   std::ranges::stable_sort(all, {}, &Restoration::at);
   return all;
+}
+
+// Takes out the stores that cannot be listed, and returns why.
+std::vector<absl::Status> DropUnlistedStores(repository::RecordSource* source) {
+  std::vector<absl::Status> failures;
+  for (const repository::OpenedStore& store : std::exchange(source->stores, {})) {
+    repository::RecordSource alone = *source;
+    alone.stores = {store};
+    const repository::Records listed = repository::ReadRecords(
+        alone, "=recoveries/", "", [](const auto&) { return std::vector<std::string>(); });
+    if (listed.unlisted.empty()) source->stores.push_back(store);
+    failures.insert(failures.end(), listed.unlisted.begin(), listed.unlisted.end());
+  }
+  return failures;
 }
 
 ClusterReport ReportOf(const ops::Context& context, const Period& period) {
@@ -225,11 +245,12 @@ ClusterReport ReportOf(const ops::Context& context, const Period& period) {
     out.protection = ProtectionIn(period, {}, {});
     return out;
   }
+  const std::vector<absl::Status> down = DropUnlistedStores(&*source);
+  const bool any_listed = !source->stores.empty();
   const repository::KeeperRecords verdicts =
       repository::ReadVerdicts(*source, period.from, period.to);
   out.problems = verdicts.unlisted;
   out.problems.insert(out.problems.end(), verdicts.failures.begin(), verdicts.failures.end());
-  const bool any_listed = verdicts.unlisted.size() < source->stores.size();
   if (any_listed) {
     out.drills = DrillsIn(*source, period, verdicts, &out.problems);
     out.restorations = RestorationsIn(context, *source, period, &out.problems);
@@ -241,19 +262,16 @@ ClusterReport ReportOf(const ops::Context& context, const Period& period) {
   }
   out.protection = ProtectionIn(period, verdicts.keepers, out.drills);
   std::erase_if(out.drills, [&](const auto& drill) { return !IsIn(period, drill.began); });
-  // A store that is down fails for each kind of record.
-  std::set<std::string> said;
-  std::erase_if(out.problems, [&](const absl::Status& problem) {
-    return !said.emplace(base::Message(problem)).second;
-  });
+  for (const absl::Status& problem : out.problems) out.outcome.Update(problem);
   // A kit may name the nodes' own disks, which no other machine reads.
-  for (const absl::Status& problem : out.problems) {
-    if (any_listed && std::ranges::count(verdicts.unlisted, problem) > 0) {
-      context.messages.Warn(std::string(base::Message(problem)));
+  for (const absl::Status& why : down) {
+    if (any_listed) {
+      context.messages.Warn(std::string(base::Message(why)));
     } else {
-      out.outcome.Update(problem);
+      out.outcome.Update(why);
     }
   }
+  out.problems.insert(out.problems.begin(), down.begin(), down.end());
   return out;
 }
 

@@ -85,6 +85,7 @@ Recoveries ReadRecoveries(const Repository& backups, size_t count) {
     const absl::Status listed =
         ledger::ListAll(*store.store, RecoveriesOf(backups.cluster().name) + "/",
                         backups.Deadlines(), [&](const stores::ObjectInfo& object) {
+                          if (object.name.ends_with(kRecoveryBegunEnding)) return;
                           copies[object.name].push_back(store.store.get());
                         });
     if (!listed.ok()) found.failures.push_back(base::Annotate(listed, "store " + store.name));

@@ -5,6 +5,7 @@
 #include <cstddef>
 #include <nlohmann/json.hpp>
 #include <string>
+#include <string_view>
 #include <vector>
 
 #include "absl/status/status.h"
@@ -12,6 +13,10 @@
 #include "repository/repository.h"
 
 namespace repository {
+
+// Of the record that a run of `recover` leaves before it changes a host: it may never get to its
+// report. All runs of one recovery, and its report, have the same `began`.
+inline constexpr std::string_view kRecoveryBegunEnding = "-begun.json";
 
 // Signs the report, and stores it in every store that takes it. OK if one did. Repeating it with
 // the same name replaces the report. `name` sorts by time and ends with ".json".
