@@ -252,7 +252,7 @@ def test_a_rollback_survives_a_second_person_a_kill_at_each_step_and_a_host_that
     with plane.hook(f'case $2 in {CHANGES}) touch "$folder/waits"; while [ -e "$folder/hook" ]; do sleep 0.1; done; exit 255;; esac'):
         waiting = plane.start_recover("--yes", "--to", good)
         wait_for("the first command", (plane.folder / "waits").exists)
-        assert f"(process {waiting.pid})" in plane.refusal(UNSAFE, "--to", good)
+        assert f"(`recover`, process {waiting.pid})" in plane.refusal(UNSAFE, "--to", good)
     waiting.communicate()
 
     for title in ("Restore the members", "Stop the API", "Move the old data"):
