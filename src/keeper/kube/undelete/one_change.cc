@@ -4,6 +4,7 @@
 #include <fmt/ranges.h>
 
 #include <algorithm>
+#include <array>
 #include <optional>
 #include <set>
 #include <string_view>
@@ -38,6 +39,21 @@ const Json& MemberOrNull(const Json& map, const std::string& name) {
   static const Json absent;
   const auto member = map.find(name);
   return member == map.end() ? absent : *member;
+}
+
+// A field that holds null is not absent. While versions are compared it holds a binary value, which
+// no JSON text has.
+void SwapNullAndBinary(Json& value) {
+  if (!value.is_structured()) return;
+  for (Json& member : value) {
+    if (member.is_null()) {
+      member = Json::binary({});
+    } else if (member.is_binary()) {
+      member = nullptr;
+    } else {
+      SwapNullAndBinary(member);
+    }
+  }
 }
 
 // Nothing unless it is a list whose items have different names, or absent.
@@ -240,8 +256,11 @@ absl::StatusOr<Json> PlanUnmaking(const OneChange& change, const Json& live, Rep
 }  // namespace
 
 Unmade UnmakeChange(const Json& before, const Json& after, const Json& current) {
+  std::array versions = {before, after, current};
+  for (Json& version : versions) SwapNullAndBinary(version);
   Unmade result;
-  result.object = Unmaker(&result).Field("", {before, after, current});
+  result.object = Unmaker(&result).Field("", {versions[0], versions[1], versions[2]});
+  SwapNullAndBinary(result.object);
   return result;
 }
 

@@ -53,6 +53,14 @@ TEST(UnmakeChange, ALaterSiblingInAMapThatTheChangeAddedOrRemovedIsNoConflict) {
   EXPECT_EQ(unmade(R"({"m": {"x": 1}})", "{}", R"({"m": {"y": 1}})"), R"({"m":{"x":1,"y":1}})");
 }
 
+TEST(UnmakeChange, NullIsAValue) {
+  EXPECT_EQ(UnmakeTexts(R"({"a": null})", R"({"a": 1})", R"({"a": 1, "k": [null]})").object.dump(),
+            R"({"a":null,"k":[null]})");
+  EXPECT_EQ(UnmakeTexts("{}", R"({"a": null})", R"({"a": null, "k": 2})").object.dump(),
+            R"({"k":2})");
+  EXPECT_THAT(UnmakeTexts(R"({"a": 1})", "{}", R"({"a": null})").touched, ElementsAre("a"));
+}
+
 TEST(UnmakeChange, NamesWhatALaterChangeTouched) {
   const auto touched = [](const char* before, const char* after, const char* current) {
     const Unmade unmade = UnmakeTexts(before, after, current);
