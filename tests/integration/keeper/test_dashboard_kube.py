@@ -65,5 +65,5 @@ def test_the_report_of_a_real_recovery_that_lost_nothing(tmp_path, cleanup):
     with ui(*source) as (url, token), chromium() as browser, watched_page(browser, url) as (page, _):
         page.goto(f"{url}?token={token}#/prod/recoveries")
         text = settled(page, "real-recovery")
-    assert "The last restore of prod passed its checks" in text and f"Revision\n{revision}\n" in text and "RPO\nNo known loss" in text
+    assert "The last completed restore of prod passed its checks" in text and f"Revision\n{revision}\n" in text and "RPO\nNo known loss" in text
     assert text.count("Restored") == 1

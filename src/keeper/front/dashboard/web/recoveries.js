@@ -37,7 +37,7 @@ function drawRecoveries({root, cluster, parameters}, {result: {reports, commands
   const [last] = reports;
   const chosen = reports.find((report) => report.token === parameters.report) ?? last;
   fill(root,
-    headline(last.passed ? 'good' : 'bad', `The last ${action(last).toLowerCase()} of ${cluster} ${last.passed ? 'passed its checks' : 'failed a check'}`, `${began(last)} UTC, by ${last.by}.`),
+    headline(last.passed ? 'good' : 'bad', `The last completed ${action(last).toLowerCase()} of ${cluster} ${last.passed ? 'passed its checks' : 'failed a check'}`, `${began(last)} UTC, by ${last.by}.`),
     warnings(texts), reportCard(chosen),
     h('section.card.stack', h('h2', 'Recoveries and checks'),
       table('Recoveries and checks', ['Report', 'Kind', 'Result', 'RTO.number', 'RPO at most.number', 'By.wide'], reports.map((report) => [
