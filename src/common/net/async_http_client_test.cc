@@ -175,6 +175,8 @@ TEST_F(AsyncHttpClientTest, TheNewestGoesFirstOnceTheOldestHasUsedHalfOfItsTime)
 
   server_.Release();
   EXPECT_EQ(BodyOf(std::move(newest)), "1");
+  held.wait();
+  oldest.wait();
   HttpRoute::connections_max = HttpRoute::kConnectionsMax;
 }
 
