@@ -208,7 +208,7 @@ absl::StatusOr<JoinedCluster> JoinCluster(const MemberOptions& options,
     return CannotJoin("membership: too many learner members in cluster");
   // The one that is known to respond goes first, so that nothing waits long for a frozen one.
   std::vector<cluster::Member> to_ask = joined.others;
-  std::ranges::stable_partition(to_ask, [&](const cluster::Member& other) {
+  std::stable_partition(to_ask.begin(), to_ask.end(), [&](const cluster::Member& other) {
     return std::ranges::count(options.initial_cluster.at(names.at(other.id)), responding_url) > 0;
   });
   RETURN_IF_ERROR(CheckVersions(options, to_ask, transport));
