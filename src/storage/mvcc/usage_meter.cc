@@ -56,6 +56,7 @@ void UsageMeter::Load(const RecordSummaries& records, const KeyIndex& index, int
     table.Add(record.key, record.at.revision, counts);
   });
 
+  recent_begin_ = recent_end_ = 0;
   const base::MutexLock lock(mutex_);
   table_ = std::move(table);
   deferred_.clear();
@@ -63,24 +64,44 @@ void UsageMeter::Load(const RecordSummaries& records, const KeyIndex& index, int
   ++loads_;
 }
 
-absl::Status UsageMeter::OnWrite(const Record& record, const std::optional<Record>& previous) {
+std::optional<int64_t> UsageMeter::RecentBytes(Revision revision) const {
+  if (revision.sub != 0 || revision.main < recent_begin_ || revision.main >= recent_end_)
+    return std::nullopt;
+  return recent_bytes_[static_cast<size_t>(revision.main % kRecentRevisions)];
+}
+
+void UsageMeter::Remember(Revision revision, int64_t bytes) {
+  if (revision.sub != 0) return;
+  if (revision.main != recent_end_) recent_begin_ = revision.main;
+  recent_end_ = revision.main + 1;
+  recent_begin_ = std::max(recent_begin_, recent_end_ - kRecentRevisions);
+  recent_bytes_[static_cast<size_t>(revision.main % kRecentRevisions)] =
+      static_cast<uint32_t>(bytes);
+}
+
+absl::Status UsageMeter::OnWrite(const Record& record, std::optional<Revision> previous,
+                                 absl::FunctionRef<absl::StatusOr<std::string_view>()> read) {
   ASSIGN_OR_RETURN(const MeasuredRecord added, MeasureRecord(record));
   if (added.key.empty()) return absl::OkStatus();
-  MeasuredRecord old;
-  if (previous.has_value()) {
-    ASSIGN_OR_RETURN(old, MeasureRecord(*previous));
+  std::optional<int64_t> old_bytes = previous.has_value() ? RecentBytes(*previous) : 0;
+  if (!old_bytes.has_value()) {
+    ASSIGN_OR_RETURN(const std::string_view stored, read());
+    ASSIGN_OR_RETURN(const MeasuredRecord old,
+                     MeasureRecord({.revision = *previous, .value = stored}));
+    old_bytes = old.bytes;
   }
+  Remember(record.revision, added.bytes);
   UsageCounts counts = CountsOfRecord(!record.tombstone, added.bytes);
   counts.uncompacted_writes = 1;
   counts.writes = 1;
   counts.written_bytes = added.bytes;
   // Shrinking counts where the old record does, which may be a row that it was folded into.
-  const int64_t growth = counts.live_bytes - old.bytes;
+  const int64_t growth = counts.live_bytes - *old_bytes;
   counts.growth_bytes = std::max<int64_t>(growth, 0);
 
   const base::MutexLock lock(mutex_);
   table_.Add(added.key, record.revision, counts);
-  if (previous.has_value()) CountAsHistory(added.key, previous->revision, old.bytes, growth);
+  if (previous.has_value()) CountAsHistory(added.key, *previous, *old_bytes, growth);
   history_added_bytes_ += counts.stored_history_bytes();
   written_bytes_.store(written_bytes() + added.bytes, std::memory_order_relaxed);
   return absl::OkStatus();

@@ -9,7 +9,9 @@
 #include <vector>
 
 #include "absl/container/btree_set.h"
+#include "absl/functional/function_ref.h"
 #include "absl/status/status.h"
+#include "absl/status/statusor.h"
 #include "base/mutex.h"
 #include "mvcc/backend.h"
 #include "mvcc/key_index.h"
@@ -31,8 +33,10 @@ class UsageMeter {
   // --- for the store ---
   // Starts over. `index` is that of `records`, and `compacted` the last finished compaction.
   void Load(const RecordSummaries& records, const KeyIndex& index, int64_t compacted);
-  // `record` was appended, and makes history of `previous`, if that is given.
-  absl::Status OnWrite(const Record& record, const std::optional<Record>& previous);
+  // `record` was appended, and makes history of the one at `previous`, if that is given. `read`
+  // returns that one, and is called only if its size is not remembered.
+  absl::Status OnWrite(const Record& record, std::optional<Revision> previous,
+                       absl::FunctionRef<absl::StatusOr<std::string_view>()> read);
   // The record at `revision` has become history, but was not read. True if none was deferred yet.
   bool Defer(Revision revision);
   // Reads and counts the first few of those in the file, and returns how many. A compaction counts
@@ -49,6 +53,10 @@ class UsageMeter {
   int64_t written_bytes() const { return written_bytes_.load(std::memory_order_relaxed); }
 
  private:
+  static constexpr int64_t kRecentRevisions = 1 << 16;
+
+  std::optional<int64_t> RecentBytes(Revision revision) const;
+  void Remember(Revision revision, int64_t bytes);
   void CountAsHistory(std::string_view key, Revision revision, int64_t bytes, int64_t growth_bytes)
       ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
 
@@ -58,6 +66,12 @@ class UsageMeter {
   int64_t history_added_bytes_ ABSL_GUARDED_BY(mutex_) = 0;
   uint64_t loads_ ABSL_GUARDED_BY(mutex_) = 0;
   std::atomic<int64_t> written_bytes_{0};
+
+  // The sizes of the first records of the latest revisions, as a ring. Most writes replace one of
+  // those, and reading it would cost a tenth of a put. Only for the thread that writes.
+  std::vector<uint32_t> recent_bytes_ = std::vector<uint32_t>(kRecentRevisions);
+  int64_t recent_begin_ = 0;
+  int64_t recent_end_ = 0;
 };
 
 }  // namespace mvcc

@@ -106,12 +106,9 @@ absl::StatusOr<std::optional<std::string_view>> WriteTxn::PreviousForEvent(
 }
 
 absl::Status WriteTxn::Meter(const Record& record, const std::optional<KeyState>& previous) const {
-  std::optional<Record> old;
-  if (previous.has_value()) {
-    ASSIGN_OR_RETURN(const std::string_view stored, Stored(*previous));
-    old = Record{.revision = previous->mod, .value = stored};
-  }
-  return store_->impl_->options.usage->OnWrite(record, old);
+  return store_->impl_->options.usage->OnWrite(
+      record, previous.has_value() ? std::optional(previous->mod) : std::nullopt,
+      [&] { return Stored(*previous); });
 }
 
 absl::Status WriteTxn::Put(std::string_view key, std::string_view value, int64_t lease,

@@ -97,6 +97,19 @@ TEST(UsageMeter, FollowsWritesCompactionsAndRestartsWhileItFolds) {
   EXPECT_TRUE(folded);
 }
 
+TEST(UsageMeter, KnowsWhatAWriteReplacesOnEitherSideOfWhatItRemembers) {
+  UsageMeter meter;
+  ManualClock clock;
+  TestStore s({.clock = &clock, .store = {.usage = &meter}});
+  ASSERT_OK(s.Open());
+  for (size_t i = 0; i < 20; ++i) s.Put(fmt::format("/old/{}", i), std::string(100 + i, 'v'));
+  for (int i = 0; i < (1 << 16) - 10; ++i) s.Put("/busy/k", "v");
+  for (size_t i = 20; i-- > 0;) s.Put(fmt::format("/old/{}", i), "");
+  UsageCounts total = meter.Sample().total;
+  total.writes = total.written_bytes = total.growth_bytes = 0;
+  EXPECT_EQ(total, CountStored(s));
+}
+
 TEST(UsageMeter, CountsALargeDeleteAfterwardsAndBeforeItIsCompacted) {
   for (const bool compact : {false, true}) {
     UsageMeter meter;
