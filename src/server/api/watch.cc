@@ -426,10 +426,12 @@ class WatchStream final : public rpc::StreamReceiver, public mvcc::WatchSink {
 
   // Ends the watchers whose user may no longer read their keys. Returns whether there were any.
   bool CancelForbidden() {
-    const auth::Store& store = context_.member.auth();
-    const uint64_t generation = store.generation();
-    if (std::exchange(auth_generation_, generation) == generation) return false;
-    const auto policy = store.policy();
+    const uint64_t generation = context_.member.auth().generation();
+    return std::exchange(auth_generation_, generation) != generation && CheckAllAgain();
+  }
+  // Apart, so that the check before each event stays a comparison.
+  [[gnu::noinline]] bool CheckAllAgain() {
+    const auto policy = context_.member.auth().policy();
     std::vector<std::pair<int64_t, absl::Status>> forbidden;
     for (const auto& [id, entry] : entries_) {
       if (absl::Status status = CheckAgain(*policy, *entry); !status.ok())

@@ -68,6 +68,8 @@ class EntryReader {
 
  private:
   uint64_t Number(uint64_t max = std::numeric_limits<uint64_t>::max()) {
+    // Most take one byte, and a start reads each three times.
+    if (at_ != end_ && static_cast<uint8_t>(*at_) < 0x80) return static_cast<uint8_t>(*at_++);
     uint64_t number = 0;
     ok_ = ok_ && base::wire::Reader::ReadVarint(&at_, end_, &number) && number <= max;
     return number;

@@ -215,12 +215,16 @@ absl::StatusOr<KeyIndex> KeyIndexLoader::Build(
     const KeyRecord& front() const { return records->records[records->order[next]]; }
     void Advance() {
       ++next;
-      // Records and keys lie scattered in memory.
+      // Records and keys lie scattered in memory, and often in two cache lines.
       constexpr size_t kAhead = 8;
       const MappedArray<uint32_t>& order = records->order;
-      if (next + 2 * kAhead < order.size())
-        base::Prefetch(&records->records[order[next + 2 * kAhead]]);
-      if (next + kAhead < order.size()) base::Prefetch(records->records[order[next + kAhead]].key);
+      if (next + 2 * kAhead >= order.size()) return;
+      const KeyRecord& later = records->records[order[next + 2 * kAhead]];
+      base::Prefetch(&later.key);
+      base::Prefetch(&later.lease);
+      const KeyRecord& sooner = records->records[order[next + kAhead]];
+      base::Prefetch(sooner.key);
+      base::Prefetch(sooner.key + sooner.key_bytes);
     }
   };
   std::vector<Source> sources;
