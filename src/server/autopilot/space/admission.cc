@@ -55,7 +55,7 @@ Observation Admission::Refresh() {
   Observation seen = Observe();
   fill_ = seen.fill;
   if (!CountsGrowth(fill_, refusals_)) meter_.ResetGrowth();
-  refusals_ = NextRefusals(fill_, seen.usage.rows, refusals_);
+  refusals_ = NextRefusals(fill_, seen.usage.rows, refusals_, member_.options().clock->Monotonic());
   delayed_ = PrefixesToDelay(fill_, seen.usage.rows);
   admits_all_ = !refusals_.any() && delayed_.empty();
   delays_any_ = !delayed_.empty();

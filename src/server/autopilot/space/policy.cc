@@ -14,6 +14,7 @@ namespace {
 constexpr int64_t kGrowthCountsFromPercent = 88;
 constexpr int64_t kRefusalsEndBelowPercent = 85;
 constexpr int64_t kSharesOfRoom = 5;
+constexpr base::Duration kWriterGoneAfter = std::chrono::hours(1);
 // In election timeouts: history that is always kept, and the lag of a watcher that keeps up.
 constexpr int kYoungHistory = 1;
 constexpr int kWatcherPatience = 10;
@@ -53,11 +54,10 @@ std::string_view WriterOf(std::string_view prefix) {
 // make-mirror writes its position with the keys that it copies.
 constexpr std::string_view kMirrorPositions("\0engram-mirror/", 15);
 
-// Since the start of this member, or the last compaction.
-bool HasOtherWriter(std::string_view prefix, std::span<const mvcc::PrefixUsage> rows) {
-  return std::ranges::any_of(rows, [writer = WriterOf(prefix)](const mvcc::PrefixUsage& row) {
-    return row.counts.writes + row.counts.uncompacted_writes > 0 &&
-           WriterOf(row.prefix) != writer && !row.prefix.starts_with(kMirrorPositions);
+bool HasOtherWriter(std::string_view prefix, const Refusals& refusals, base::Duration time) {
+  return std::ranges::any_of(refusals.written, [time, writer = WriterOf(prefix)](const auto& row) {
+    return time - row.second.time < kWriterGoneAfter && WriterOf(row.first) != writer &&
+           !row.first.starts_with(kMirrorPositions);
   });
 }
 
@@ -84,7 +84,7 @@ bool CountsGrowth(const Fill& fill, const Refusals& now) {
 }
 
 Refusals NextRefusals(const Fill& fill, std::span<const mvcc::PrefixUsage> rows,
-                      const Refusals& now) {
+                      const Refusals& now, base::Duration time) {
   Refusals next;
   const bool counts_growth = CountsGrowth(fill, now);
   for (const auto& [prefix, counts] : rows) {
@@ -92,6 +92,12 @@ Refusals NextRefusals(const Fill& fill, std::span<const mvcc::PrefixUsage> rows,
     const int64_t usual =
         known == now.usual_bytes.end() ? counts.live_bytes - counts.growth_bytes : known->second;
     next.usual_bytes[prefix] = counts_growth ? usual : std::max(usual, counts.live_bytes);
+
+    // Writes from before this member's start have no time, and count as made then.
+    if (counts.writes + counts.uncompacted_writes == 0) continue;
+    const auto last = now.written.find(prefix);
+    const bool idle = last != now.written.end() && last->second.writes == counts.writes;
+    next.written[prefix] = {counts.writes, idle ? last->second.time : time};
   }
   if (!counts_growth) return next;
 
@@ -113,7 +119,7 @@ Refusals NextRefusals(const Fill& fill, std::span<const mvcc::PrefixUsage> rows,
   for (const auto& [prefix, growth] : growths) {
     if (IsCatchAll(prefix) || growth.bytes < (now.prefixes.contains(prefix) ? share / 2 : share))
       continue;
-    if (!HasOtherWriter(prefix, rows)) continue;
+    if (!HasOtherWriter(prefix, next, time)) continue;
     next.prefixes.emplace(prefix);
     // Those far below the mean are not the cause.
     for (const auto& [child, bytes] : growth.pooled) {

@@ -41,6 +41,12 @@ struct Refusals {
   PrefixSet pooled;  // whose growth adds up to that of a parent in `prefixes`
   // The most live bytes that each prefix had before growth counted.
   std::map<std::string, int64_t, std::less<>> usual_bytes;
+  // When each prefix was first seen with its present number of writes.
+  struct Written {
+    int64_t writes = 0;
+    base::Duration time{};
+  };
+  std::map<std::string, Written, std::less<>> written;
 
   bool any() const { return !prefixes.empty(); }
 };
@@ -49,9 +55,9 @@ struct Refusals {
 bool CountsGrowth(const Fill& fill, const Refusals& now);
 // Each prefix may grow by a share of the room that is left. Returns those that have used it up.
 // One that only returns to its usual size may take half of the room instead. None is refused unless
-// another writer needs the room.
+// another writer of the last hour needs the room.
 Refusals NextRefusals(const Fill& fill, std::span<const mvcc::PrefixUsage> rows,
-                      const Refusals& now);
+                      const Refusals& now, base::Duration time);
 
 // --- compacting ---
 

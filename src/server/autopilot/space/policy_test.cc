@@ -29,7 +29,7 @@ mvcc::PrefixUsage OtherWriter() { return {"/other/", {.writes = 1}}; }
 
 PrefixSet Refused(int64_t data_mb, std::vector<mvcc::PrefixUsage> rows, PrefixSet now = {}) {
   rows.push_back(OtherWriter());
-  return NextRefusals(FillOf(data_mb), rows, {.prefixes = std::move(now)}).prefixes;
+  return NextRefusals(FillOf(data_mb), rows, {.prefixes = std::move(now)}, {}).prefixes;
 }
 
 TEST(Refusals, HitWhatGrowsAndNotWhatIsLarge) {
@@ -43,13 +43,27 @@ TEST(Refusals, HitWhatGrowsAndNotWhatIsLarge) {
 TEST(Refusals, NeedAnotherWriter) {
   const auto refuses = [](const std::string& grown, mvcc::PrefixUsage other) {
     const std::vector<mvcc::PrefixUsage> rows = {Grown(grown, 50), std::move(other)};
-    return NextRefusals(FillOf(930), rows, {}).any();
+    return NextRefusals(FillOf(930), rows, {}, {}).any();
   };
   EXPECT_FALSE(refuses("app/meta/", {"app/kv/", {.writes = 9}}));
   EXPECT_FALSE(refuses("app/meta/", {"idle/", {.live_bytes = kMb}}));
   EXPECT_TRUE(refuses("app/meta/", {"other/kv/", {.writes = 1}}));
   EXPECT_TRUE(refuses("app/meta/", {"", {.uncompacted_writes = 1}}));
   EXPECT_TRUE(refuses("/registry/events/", {"/registry/pods/", {.writes = 1}}));
+}
+
+TEST(Refusals, KeepNoRoomForAWriterThatHasBeenIdleForAnHour) {
+  std::vector<mvcc::PrefixUsage> rows = {Grown("app/meta/", 50), OtherWriter()};
+  Refusals refusals;
+  const auto refuses_at = [&](int minutes) {
+    refusals = NextRefusals(FillOf(930), rows, refusals, std::chrono::minutes(minutes));
+    return refusals.any();
+  };
+  EXPECT_TRUE(refuses_at(0));
+  EXPECT_TRUE(refuses_at(59));
+  EXPECT_FALSE(refuses_at(60));
+  ++rows[1].counts.writes;
+  EXPECT_TRUE(refuses_at(300));
 }
 
 TEST(Refusals, EndWhenKeysAreDeleted) {
@@ -61,9 +75,9 @@ TEST(Refusals, EndWhenKeysAreDeleted) {
 // Of one prefix that had 100 MB before growth counted, and has shrunk and grown since.
 PrefixSet RefusedAfterRegrowth(int64_t data_mb, int64_t live_mb, int64_t growth_mb) {
   std::vector<mvcc::PrefixUsage> rows = {{"/a/", {.live_bytes = 100 * kMb}}, OtherWriter()};
-  const Refusals before = NextRefusals(FillOf(870), rows, {});
+  const Refusals before = NextRefusals(FillOf(870), rows, {}, {});
   rows[0].counts = {.live_bytes = live_mb * kMb, .growth_bytes = growth_mb * kMb};
-  return NextRefusals(FillOf(data_mb), rows, before).prefixes;
+  return NextRefusals(FillOf(data_mb), rows, before, {}).prefixes;
 }
 
 TEST(Refusals, SpareAPrefixThatReturnsToItsUsualSize) {
@@ -118,7 +132,7 @@ TEST(Refusals, StartAtAFifthOfTheRoomAndEndBelowATenth) {
 TEST(Refusals, RememberTheLargestSizeBeforeGrowthCounted) {
   const auto usual = [](int64_t data_mb, const Refusals& now) {
     const std::vector<mvcc::PrefixUsage> rows = {{"/a/", {.live_bytes = 50, .growth_bytes = 20}}};
-    return NextRefusals(FillOf(data_mb), rows, now).usual_bytes.at("/a/");
+    return NextRefusals(FillOf(data_mb), rows, now, {}).usual_bytes.at("/a/");
   };
   EXPECT_EQ(usual(800, {}), 50);
   EXPECT_EQ(usual(800, {.usual_bytes = {{"/a/", 60}}}), 60);
@@ -144,7 +158,7 @@ TEST(Refusals, PoolSmallPrefixesAndSpareThoseFarBelowTheMean) {
     for (const int64_t mb : c.growths_mb)
       rows.push_back(Grown(fmt::format("/j/{}/", rows.size()), mb));
     rows.push_back(OtherWriter());
-    const Refusals next = NextRefusals(FillOf(900), rows, {});
+    const Refusals next = NextRefusals(FillOf(900), rows, {}, {});
     EXPECT_EQ(next.prefixes, c.prefixes);
     EXPECT_EQ(next.pooled, c.pooled);
   }
