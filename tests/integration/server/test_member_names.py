@@ -182,12 +182,15 @@ def seconds_of_each_start(resolver, condition, program):
         resolver.hosts["m4.test"] = "127.0.1.4"
         impose(resolver, condition, gone)
         founding = timed(running)
-        follower, = cluster.followers()
-        leader = cluster.leader()
         if condition == "frozen":
             gone.start().pause()
-        follower.kill()
-        restart = timed([follower])
+        restarts = []
+        for _ in range(5):  # a restart that outlasts the leader's patience adds an election
+            leader = cluster.leader()
+            follower, = (pod for pod in running if pod is not leader)
+            follower.kill()
+            restarts.append(timed([follower]))
+        restart, leader = statistics.median(restarts), cluster.leader()
         if condition == "shared" and program != ENGRAM:  # a joining etcd takes the id of another member
             return founding, restart, math.inf
         joiner = cluster.join("m4", learner=True, via=leader, program=program)
