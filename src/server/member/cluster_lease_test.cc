@@ -114,6 +114,35 @@ TEST_F(ClusterLeaseTest, AFollowersRenewalWaitsForWhatIsCommittedButForNoRoundTr
   EXPECT_THAT(AwaitTtl(revoked), base::IsOkAndHolds(0));
 }
 
+TEST_F(ClusterLeaseTest, AmongFiveVotersAFollowersRenewalTakesARoundOfTheLastElectionTimeout) {
+  for (int i = 3; i < 5; ++i)
+    nodes_.push_back(std::make_unique<Node>(network_, clock_, random_, i));
+  for (auto& node : nodes_) {
+    for (int i = 3; i < 5; ++i)
+      node->options.initial_cluster[fmt::format("m{}", i)] = {Node::Url(i)};
+  }
+  Start();
+  Node& leader = Leader();
+  Grant(leader, 7, 60);
+  network_.set_delay_steps(4);
+  const auto is_renewed_at_once = [&] {
+    Ttl ttl = std::make_shared<Ttl::element_type>();
+    leader.member->leases().RenewHere(
+        7, [ttl](const absl::StatusOr<int64_t>& result) { *ttl = result; }, ReadKind::kForFollower);
+    Step();
+    const bool renewed = ttl->has_value() && (*ttl)->ok();
+    Pass(std::chrono::milliseconds(240));
+    return renewed;
+  };
+  EXPECT_FALSE(is_renewed_at_once());
+  for (int i = 0; i < 10; ++i) EXPECT_TRUE(is_renewed_at_once()) << i;
+
+  network_.Part({leader.member->id(), Follower().member->id()});
+  Pass(std::chrono::milliseconds(700));
+  ASSERT_TRUE(leader.member->is_leader());
+  EXPECT_FALSE(is_renewed_at_once());
+}
+
 TEST_F(ClusterLeaseTest, AnExpiryDoesNotEndANewLeaseWithTheSameId) {
   Start();
   Node& leader = Leader();

@@ -87,15 +87,25 @@ void RaftLoop::TakeProposals() {
   taken_.clear();
 }
 
+// Voters wait an election timeout, less at most a tick, after they have heard from their leader.
+bool RaftLoop::WasFollowedLately() const {
+  const std::optional<base::Duration> after = reads_.followed_after();
+  return after.has_value() && node_->lead_transferee() == raft::kNoNode &&
+         Now() - *after < parts_.options.election_timeout() - parts_.options.tick;
+}
+
 void RaftLoop::Read(StatusCallback done, ReadKind kind) {
   if (kind != ReadKind::kOnAnyMember && node_->role() != raft::Role::kLeader)
     return done(LeaderChangedError());
   if (kind == ReadKind::kForFollower) {
     kind = ReadKind::kAsLeader;
+    const bool is_quorum = node_->conf_state().voters.size() <= kVotersForAQuorumOfTwo;
     if (node_->HasCommittedInTerm() && !node_->HasPendingConfChange() &&
-        node_->conf_state().voters.size() <= kVotersForAQuorumOfTwo) {
-      return parts_.waiters.WhenApplied(
-          node_->commit_index(), Now() + parts_.options.request_timeout(), kind, std::move(done));
+        (is_quorum || WasFollowedLately())) {
+      parts_.waiters.WhenApplied(node_->commit_index(), Now() + parts_.options.request_timeout(),
+                                 kind, std::move(done));
+      if (is_quorum) return;
+      done = [](const absl::Status&) {};  // the round serves the renewals that come next
     }
   }
   reads_.Add(std::move(done), kind, Now());

@@ -107,6 +107,7 @@ class RaftLoop {
   void TakeProposals();
   bool IsRivalThatYields(const raft::Message& message) const;
   bool IsMemoryFull() const;
+  bool WasFollowedLately() const;
   bool IsOutOfQuorum() const;
   bool MayAddToWrites(const raft::Message& message) const;
   void HandOverCommitted(std::vector<raft::Entry> entries);

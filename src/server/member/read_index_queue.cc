@@ -42,6 +42,7 @@ void ReadIndexQueue::OnConfirmed(const std::vector<raft::ReadState>& states, bas
     if (context >= next_context_) continue;  // not a request of this run
     for (; !reads_.empty() && reads_.front().context <= context; reads_.pop_front()) {
       Read& read = reads_.front();
+      if (read.kind == ReadKind::kAsLeader) followed_after_ = read.since;
       waiters_.WhenApplied(state.index, read.since + timeout_, read.kind, std::move(read.done));
     }
   }
@@ -65,6 +66,7 @@ void ReadIndexQueue::FailAfter(raft::Index index, const absl::Status& status) {
 }
 
 void ReadIndexQueue::FailLeaderReads() {
+  followed_after_.reset();
   for (Read& read : std::exchange(reads_, {})) {
     if (read.kind == ReadKind::kAsLeader) {
       read.done(LeaderChangedError());

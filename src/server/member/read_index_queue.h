@@ -5,6 +5,7 @@
 
 #include <cstdint>
 #include <deque>
+#include <optional>
 #include <vector>
 
 #include "absl/status/status.h"
@@ -34,6 +35,8 @@ class ReadIndexQueue {
   void FailAfter(raft::Index index, const absl::Status& status);
   // Ends all of ReadKind::kAsLeader.
   void FailLeaderReads();
+  // A quorum has followed this member at some time after this, and it has led ever since.
+  std::optional<base::Duration> followed_after() const { return followed_after_; }
 
  private:
   struct Read {
@@ -50,6 +53,7 @@ class ReadIndexQueue {
   std::deque<Read> reads_;  // oldest first
   uint64_t next_context_;
   base::Duration requested_{};
+  std::optional<base::Duration> followed_after_;
 };
 
 }  // namespace member

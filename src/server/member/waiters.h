@@ -26,7 +26,8 @@ enum class ReadKind : uint8_t {
   // however long this member takes to apply.
   kAsLeader,
   // The same, for a request that a voter has forwarded because it follows this member. Where the
-  // two are a quorum, that confirms the leader as well as a round of heartbeats.
+  // two are a quorum, that confirms the leader as well as a round of heartbeats. Elsewhere a round
+  // of the last election timeout does: docs/decisions/0026.
   kForFollower,
 };
 

@@ -46,9 +46,10 @@ def test_renewals_pass_both_ways_beside_a_member_that_knows_no_batches(other, cl
         assert renew_all(follower, leases) == [(lease, 600 + lease if lease < 6 else 0) for lease in leases]
 
 
-def distant_pair(cluster, leader_kind, follower_kind, round_trip):
+def distant_pair(cluster, leader_kind, follower_kind, round_trip, voters=3):
     cluster.peer_latency = round_trip / 2
-    leader, follower, _ = cluster.start_new(3, programs=[server_program(kind) for kind in (leader_kind, follower_kind, "etcd")], args=STEADY).nodes
+    kinds = [leader_kind, follower_kind] + ["etcd"] * (voters - 2)
+    leader, follower, *_ = cluster.start_new(voters, programs=[server_program(kind) for kind in kinds], args=STEADY).nodes
     lead(cluster, leader)
     return leader, follower
 
@@ -74,10 +75,11 @@ def test_under_a_distant_etcd_leader_more_leases_get_more_connections_and_repeat
 
 
 @pytest.mark.slow
-def test_a_distant_etcd_follower_keeps_its_clients_leases(new_cluster, seed):
+@pytest.mark.parametrize("voters", [3, 5])
+def test_a_distant_etcd_follower_keeps_its_clients_leases(voters, new_cluster, seed):
     """Under etcd, a client can have five of them. With ENGRAM_LEASE_CONTROL=etcd it prints etcd's figures."""
     kind, leases, ttl = os.environ.get("ENGRAM_LEASE_CONTROL", "engram"), 40, 5
-    leader, follower = distant_pair(new_cluster(proxied=True), kind, "etcd", 0.2)
+    leader, follower = distant_pair(new_cluster(proxied=True), kind, "etcd", 0.2, voters)
     with LeaseClients([follower], leases, clients=10, ttl=ttl, seed=seed) as clients:
         time.sleep(4 * ttl)
         alive = len(leader.ok("/v3/lease/leases").get("leases", []))
