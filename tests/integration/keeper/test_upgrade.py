@@ -85,7 +85,7 @@ def test_the_old_release_deletes_nothing_of_the_new_one_after_its_findings_are_a
     new.stop()
     for _ in range(checkpoints):
         new.ok("repair")
-    before = {path: path.read_bytes() for path in set(new.objects()) - theirs if "checkpoints" not in path.parts}
+    before = {path: path.read_bytes() for path in set(new.objects()) - theirs}
 
     old.configure(cluster_more=ONE_SNAPSHOT)
     with upgrade.release("old"):

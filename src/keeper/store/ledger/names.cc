@@ -20,7 +20,11 @@ constexpr std::string_view kManifestsPart = "manifests/";
 constexpr std::string_view kManifestEnding = ".manifest";
 constexpr std::string_view kIndexEnding = ".index";
 constexpr std::string_view kCheckpointsPart = "/checkpoints/";
-constexpr std::string_view kCheckpointEnding = ".jsonl.zst";
+// A keeper of format 2 deletes old checkpoints by their names, also those that it cannot read. It
+// does not know this ending, and its own checkpoints never outrank those with such a generation.
+constexpr std::string_view kCheckpointEnding = ".jsonl.3.zst";
+constexpr uint64_t kFirstGeneration = uint64_t{3} << 60;
+constexpr std::string_view kFormat2CheckpointEnding = ".jsonl.zst";
 constexpr std::string_view kSegmentsPart = "/archive/live/";
 constexpr std::string_view kTrimmed = "trimmed";
 
@@ -129,14 +133,14 @@ std::string CheckpointsFolder(std::string_view cluster) {
 
 std::string CheckpointName(std::string_view cluster, uint64_t generation, std::string_view writer,
                            Time at) {
-  return fmt::format("{}{:016x}-{}-{}{}", CheckpointsFolder(cluster), generation, writer,
-                     base::CompactUtc(at), kCheckpointEnding);
+  return fmt::format("{}{:016x}-{}-{}{}", CheckpointsFolder(cluster), kFirstGeneration | generation,
+                     writer, base::CompactUtc(at), kCheckpointEnding);
 }
 
 std::optional<uint64_t> GenerationOf(std::string_view name) {
-  if (!name.ends_with(kCheckpointEnding) || name.find('/') != name.find(kCheckpointsPart)) {
+  if (!name.ends_with(kCheckpointEnding) && !name.ends_with(kFormat2CheckpointEnding))
     return std::nullopt;
-  }
+  if (name.find('/') != name.find(kCheckpointsPart)) return std::nullopt;
   return NumberAfter(name, kCheckpointsPart);
 }
 

@@ -48,7 +48,7 @@ std::pair<uint64_t, catalog::Time> OrderOfHead(const ledger::Place& place,
 // Nothing arrives before what it speaks of. The id comes first: it says whose copy this is.
 int StageOfMirror(const std::string& cluster, const std::string& name) {
   if (name == ledger::StoreIdName(cluster)) return 0;
-  if (name.ends_with(".jsonl.zst")) return 4;
+  if (ledger::GenerationOf(name).has_value()) return 4;
   if (name.ends_with(".jsonl")) return 3;
   return ledger::ObjectOfSidecar(name).has_value() ? 2 : 1;
 }

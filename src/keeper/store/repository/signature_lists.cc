@@ -25,9 +25,9 @@ constexpr int kSignatureListingsMax = 5;
 std::string SignatureListPrefix(const vault::VerifyingKey& kit) { return "list-" + kit.Id(); }
 
 bool IsSignedObject(std::string_view name) {
+  if (ledger::GenerationOf(name).has_value()) return true;
   return std::ranges::any_of(
-      std::initializer_list<std::string_view>{".json", ".jsonl", ".jsonl.zst", ".manifest",
-                                              ".index"},
+      std::initializer_list<std::string_view>{".json", ".jsonl", ".manifest", ".index"},
       [&](std::string_view ending) { return name.ends_with(ending); });
 }
 
