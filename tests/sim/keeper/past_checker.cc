@@ -160,9 +160,12 @@ PastChecker::Answer PastChecker::Read(const catalog::Target& target,
                          : ops::FindPoint(context, *backups_, target, timeline, {.state = digest}));
     answer.uncertain = point.possibly > point.revision || !messages.all().empty();
     repository::Fetcher fetcher = backups_->NewFetcher();
-    RETURN_IF_ERROR(restore::BuildDb(host.env.files, host.env.clock, fetcher,
-                                     ops::PlanFor(context, *backups_, point).materials, kPastDb, {})
-                        .status());
+    const restore::Materials materials = ops::PlanFor(context, *backups_, point).materials;
+    const repository::Environment& env = host.env;
+    RETURN_IF_ERROR(
+        world_.site.plant == Plant::kPlanByNumbers
+            ? restore::BuildUnproven(env.files, env.clock, fetcher, materials, kPastDb, {}).status()
+            : restore::BuildDb(env.files, env.clock, fetcher, materials, kPastDb, {}).status());
     ASSIGN_OR_RETURN(const Keys keys, KeysIn(host.env, kPastDb));
     return StateOf(point.revision, keys);
   }();
@@ -227,8 +230,14 @@ void PastChecker::AskLatest() {
   });
   const Answer answer = Read(catalog::Latest{}, std::nullopt);
   // A revert that the voters could not confirm is reported as a dispute, which a person accepts.
+  // That does not speak for a history that began after members had agreed again.
+  catalog::Time last_began{0}, agreed{0};
+  for (const auto& [history, end] : stored.ends) last_began = std::max(last_began, history->began);
+  for (const catalog::Object* o : catalog::PartsOf(backups_->inventory(), current).fulls) {
+    if (o->Proven() && o->last_seen.to < last_began) agreed = std::max(agreed, o->last_seen.to);
+  }
   const bool accepted = std::ranges::any_of(backups_->inventory().objects, [&](const auto& o) {
-    return o.timeline == current && catalog::IsDistrusted(o);
+    return o.timeline == current && catalog::IsDistrusted(o) && o.last_seen.to >= agreed;
   });
   if (!forked || accepted) return;
   ++probes["current timelines with two histories"];

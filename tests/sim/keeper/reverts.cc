@@ -47,11 +47,12 @@ class Reverts {
         own_keepers_(world_.keepers.size()) {
     cluster_.RepeatWrites(pattern_);
     checker_.histories.push_back({.cluster = &cluster_});
+    if (random_.OneIn(4)) SetIdentityFile("");
   }
 
   Outcome Run() {
-    Trace(fmt::format("{} keepers, archive {}, one member {}", own_keepers_, world_.shape().archive,
-                      world_.shape().grown));
+    Trace(fmt::format("{} keepers, archive {}, one member {}, identity {}", own_keepers_,
+                      world_.shape().archive, world_.shape().grown, HaveIdentity()));
     Write(cluster_, 3 + random_.Below(6));
     for (const auto& keeper : world_.keepers) keeper->StartDaemon();
     Pass(kOneSecond);
@@ -80,6 +81,17 @@ class Reverts {
   Bucket& store() { return *world_.site.buckets.front(); }
   Machine& AnyKeeper() { return *world_.keepers[random_.Below(own_keepers_)]; }
   const Saved& AnyImage() { return images_[random_.Below(images_.size())]; }
+
+  // Without it they cannot read the digests inside of segments and snapshots.
+  bool HaveIdentity() const {
+    return !world_.keepers.front()->config.encryption.identity_file.empty();
+  }
+  void SetIdentityFile(const std::string& path) {
+    for (const auto& keeper : world_.keepers) {
+      keeper->StopDaemon();
+      keeper->config.encryption.identity_file = path;
+    }
+  }
 
   void Trace(std::string_view text) const {
     if (!options_.verbose) return;
@@ -277,9 +289,11 @@ class Reverts {
     store().faults = {};
     // A clone's timeline counts as gone after three minutes.
     for (int round = 0; round < (clones_.empty() ? 4 : 8); ++round) {
+      // Only a keeper that can read both histories gives the running one a timeline of its own.
+      if (round == 2 && !HaveIdentity()) SetIdentityFile(identity_file_);
       for (const auto& keeper : world_.keepers) keeper->StartDaemon();
       Write(cluster_, 1);
-      for (int i = 0; i < 2; ++i) Pass(kSegmentEvery * 2);
+      Pass(kSegmentEvery * 4);
       if (round >= 2) Accept();
     }
     // A snapshot may bring a write of its own.
@@ -301,6 +315,7 @@ class Reverts {
   ModelCluster& cluster_;
   const uint64_t pattern_;
   const size_t own_keepers_;  // a clone's keeper follows them
+  const std::string identity_file_ = world_.keepers.front()->config.encryption.identity_file;
   ModelCluster* clone_ = nullptr;
   std::vector<Saved> images_;
   uint64_t highest_index_ = 0;

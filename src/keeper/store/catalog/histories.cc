@@ -96,9 +96,19 @@ bool Histories::StandsAlone(const Recording& snapshot, int64_t revision) const {
 }
 
 const Object* Histories::DisputeOf(const Meeting& meeting) const {
-  const Time began = std::min(meeting.ended->BeganAt(), meeting.other->BeganAt());
+  // A run that has since agreed with a proven snapshot had no wrong value from there on.
+  const auto may_be_wrong = [&](const Recording& side, Time disputed_at) {
+    const auto clears = [&](const Recording& one) {
+      return one.IsSnapshot() && one.front().Proven() && one.EndedAt() > disputed_at &&
+             one.last <= meeting.revision() && side.Spans(one.last) &&
+             (WasTakenDuring(one, side) || &EndOf(one) == &EndOf(side));
+    };
+    return side.BeganAt() <= disputed_at && std::ranges::none_of(recordings_, clears);
+  };
   const auto found = std::ranges::find_if(disputes_, [&](const Object* snapshot) {
-    return !snapshot->pruned && SeenOf(*snapshot).to >= began;
+    const Time at = SeenOf(*snapshot).to;
+    return !snapshot->pruned &&
+           (may_be_wrong(*meeting.ended, at) || may_be_wrong(*meeting.other, at));
   });
   return found == disputes_.end() ? nullptr : *found;
 }

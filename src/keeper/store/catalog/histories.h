@@ -48,8 +48,8 @@ class Histories {
   const Recording& EndOf(const Recording& one) const;
   // Whether nothing but its own db tells what a snapshot has at an earlier revision that it holds.
   bool StandsAlone(const Recording& snapshot, int64_t revision) const;
-  // The snapshot that showed members to disagree after one of the two had begun; null: there is
-  // none. Such a fork is of a member's wrong value, and `accept` has settled it or will.
+  // A snapshot that showed members to disagree after one of the two had begun, unless a proven one
+  // has cleared that side; null: none. Such a fork is of a wrong value, which `accept` settles.
   const Object* DisputeOf(const Meeting& meeting) const;
   // The first fork that no dispute explains; null: there is none.
   const Meeting* UnexplainedFork() const;

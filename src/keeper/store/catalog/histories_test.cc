@@ -5,6 +5,7 @@
 #include <set>
 #include <string>
 
+#include "catalog/objects_for_test.h"
 #include "catalog/retention.h"
 #include "catalog/test_inventory.h"
 
@@ -81,6 +82,39 @@ TEST(Histories, ADisputeExplainsAFork) {
   EXPECT_NE(Histories(inventory, kFirst).UnexplainedFork(), nullptr);
   inventory.objects[2].SetSuspect(cause::Distrusted{}, "in any words");
   EXPECT_EQ(Histories(inventory, kFirst).UnexplainedFork(), nullptr);
+}
+
+TEST(Histories, ADisputeExplainsNoForkOfARunThatWasProvenSince) {
+  for (const bool proven : {true, false}) {
+    Object later = SnapshotIn(1, 9, 9);
+    later.writer = "w1";
+    Object reverted = SegmentIn(2, 8, 11, 30);
+    reverted.first_seen = reverted.last_seen = SeenAt(40);
+    const Inventory inventory = Of({SegmentIn(1, 7, 6, 20), Distrusted(SnapshotIn(1, 1, 7)),
+                                    proven ? Proven(later) : later, reverted});
+    Histories histories(inventory, kFirst);
+    CompareAll(&histories);
+    EXPECT_EQ(histories.UnexplainedFork() != nullptr, proven);
+  }
+}
+
+// As for a keeper without an identity, which cannot read whether the runs agree at revision 20.
+TEST(Histories, RetentionKeepsWhatASecondHistoryWouldNeedUntilTheFirstHasLeftTheWindow) {
+  const auto later = [](Object object, int64_t first_seconds, int64_t last_seconds) {
+    object.first_seen = SeenAt(first_seconds);
+    object.last_seen = SeenAt(last_seconds);
+    return object;
+  };
+  Inventory inventory = Of(
+      {SnapshotIn(1, 5, 5), SegmentIn(1, 7, 6, 10), SegmentIn(1, 7, 11, 20), SnapshotIn(1, 18, 18),
+       later(SegmentIn(2, 8, 11, 15), 30, 31), later(SegmentIn(2, 8, 16, 25), 32, 33),
+       later(SegmentIn(2, 8, 26, 40), 34, 60), later(SnapshotIn(2, 40, 40), 60, 60)});
+  inventory.objects[3].writer = "w1";
+  const RetentionPolicy policy{.window = At(20), .clock_is_right = true};
+  EXPECT_THAT(Deleted(Retain(At(61), inventory, policy)), testing::IsEmpty());
+
+  inventory.objects.push_back(later(SegmentIn(2, 8, 41, 50), 70, 90));
+  EXPECT_EQ(Retain(At(91), inventory, policy).deletions.size(), 7U);
 }
 
 TEST(Histories, RetentionKeepsAnEndedTimelineWholeUnlessItHasOneHistory) {

@@ -32,6 +32,13 @@ constexpr Time kStoreGoneAfter = std::chrono::hours(24 * 7);
 
 Time OwnDate(const Object& object) { return SeenOf(object).to; }
 
+// Recordings that went back below the end of an earlier one, and that only their encrypted digests
+// could show to be of the same history.
+struct Overlap {
+  int64_t from = 0;             // no history parted from the other before that revision
+  const Object* end = nullptr;  // of the shorter one
+};
+
 // One timeline's parts and what of it must stay restorable.
 struct Branch {
   Timeline timeline;
@@ -42,10 +49,23 @@ struct Branch {
   std::vector<Range> must_restore;      // what the window promises
   bool mixed = false;                   // it may have two histories
   std::vector<const Object*> disputes;  // that explain why its digests may differ
+  std::vector<Overlap> overlaps;
 };
 
-// A keeper reads the digests that the catalog lacks before it prunes, and ends a timeline that has
-// two histories. So only an ended one needs the benefit of the doubt.
+// Recordings that ran at the same time were compared by their keepers.
+std::optional<Overlap> OverlapOf(const Histories& histories, const Meeting& meeting) {
+  const Time first_ended = std::min(meeting.ended->EndedAt(), meeting.other->EndedAt());
+  if (std::max(meeting.ended->BeganAt(), meeting.other->BeganAt()) < first_ended)
+    return std::nullopt;
+  Overlap overlap{.from = meeting.revision(), .end = &meeting.ended->back()};
+  for (const Recording& one : histories.recordings()) {
+    if (one.BeganAt() >= first_ended) overlap.from = std::min(overlap.from, one.first);
+  }
+  return overlap;
+}
+
+// Before it prunes, a keeper ends a living timeline that has two histories. But it may be unable to
+// read the digests that the catalog lacks.
 void JudgeHistories(const Inventory& inventory, bool living, Branch* branch) {
   const Histories histories(inventory, branch->timeline);
   for (const auto* meetings : {&histories.forks(), &histories.open()}) {
@@ -54,6 +74,8 @@ void JudgeHistories(const Inventory& inventory, bool living, Branch* branch) {
         branch->disputes.push_back(dispute);
       } else if (!living || meetings == &histories.forks()) {
         branch->mixed = true;
+      } else if (const std::optional<Overlap> overlap = OverlapOf(histories, meeting)) {
+        branch->overlaps.push_back(*overlap);
       }
     }
   }
@@ -69,6 +91,7 @@ class Retainer {
   void MeasureWindow(Branch* branch, bool living);
   void KeepWindow(const Branch& branch);
   void KeepBothHistories(const Branch& branch);
+  void KeepOverlap(const Branch& branch, const Overlap& overlap);
   void KeepLadder(const Dating& date_of);
   void KeepRungs(Period period, uint32_t count, const Dating& date_of);
   void KeepProven();
@@ -192,9 +215,29 @@ void Retainer::KeepWindow(const Branch& branch) {
 void Retainer::KeepBothHistories(const Branch& branch) {
   if (!branch.since) return;
   for (const Object* dispute : branch.disputes) Keep(dispute, "shows that members disagreed");
+  for (const Overlap& overlap : branch.overlaps) KeepOverlap(branch, overlap);
   if (!branch.mixed) return;
   for (const auto* objects : {&branch.parts.fulls, &branch.parts.segments}) {
     for (const Object* object : *objects) Keep(object, "its timeline may have two histories");
+  }
+}
+
+// Until the shorter side has left the window, and a snapshot beyond it begins the window.
+void Retainer::KeepOverlap(const Branch& branch, const Overlap& overlap) {
+  const int64_t end = overlap.end->last_revision;
+  const Object* base = ChooseBase(branch.parts, branch.archived, *branch.since);
+  if (TimeOf(*overlap.end) < oldest_ && *branch.since > end &&
+      (base == nullptr || base->last_revision > end)) {
+    return;
+  }
+  const std::string why = "its revisions may be of two histories";
+  KeepChain(branch, overlap.from, why);
+  for (const Object* segment : branch.parts.segments) {
+    if (segment->last_revision > overlap.from) Keep(segment, why);
+  }
+  for (const Object* full : branch.parts.fulls) {
+    if (full->last_revision >= overlap.from) Keep(full, why);
+    if (full->last_revision > end) break;
   }
 }
 
