@@ -63,6 +63,17 @@ bool NoVoterHasTheOldState(capture::Cluster& cluster, const StateFile& known,
   return false;
 }
 
+// The newest state in the stores, unless this keeper has come as far. Its state directory may be
+// new, or as old as a reverted machine.
+std::optional<capture::KnownState> NewestUnseenState(const ActiveTimeline& timeline) {
+  const StateFile own = timeline.state();
+  const std::vector<capture::KnownState> states = timeline.ExpectedStates();
+  const auto newest = std::ranges::max_element(states, {}, &capture::KnownState::revision);
+  const int64_t seen =
+      own.last_full.has_value() ? std::max(own.last_full->last_revision, own.archive.revision) : 0;
+  return newest != states.end() && newest->revision > seen ? std::optional(*newest) : std::nullopt;
+}
+
 // What another endpoint has at the snapshot's revision.
 absl::StatusOr<Delivery> ReadAnotherMember(capture::Cluster& cluster, const capture::Full& full) {
   const std::vector<capture::MemberState> members = cluster.SurveyQuorum(kMemberTimeout);
@@ -311,7 +322,13 @@ absl::Status SnapshotJob::InspectRows(const bolt::ReadTx& db,
   if (timeline->newest_digested() >= compacted) return absl::OkStatus();
   const std::optional<catalog::Object> last = timeline->state().last_full;
   if (last.has_value() && catalog::IsDistrusted(*last)) return absl::OkStatus();
-  const std::optional<capture::KnownRows> known = LoadKnownRows(context_, timeline->id());
+  std::optional<capture::KnownRows> known;
+  // Without an archive, each run of a CronJob would restore the previous snapshot.
+  if (const auto unseen = NewestUnseenState(*timeline);
+      unseen.has_value() && unseen->revision < compacted && context_.cluster.policy.archive()) {
+    known = RestoreKnownRows(context_, timeline->id(), *unseen);
+  }
+  if (!known.has_value()) known = LoadKnownRows(context_, timeline->id());
   if (!known.has_value() || known->origin().revision >= compacted) return absl::OkStatus();
   ASSIGN_OR_RETURN(const bool fits, known->CanPrecede(db, compacted));
   if (!fits) download->contradicts = known->origin();
