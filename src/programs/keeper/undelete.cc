@@ -8,7 +8,6 @@
 #include "commands.h"
 #include "large_buffers.h"
 #include "object_flags.h"
-#include "ops/forks.h"
 #include "text/escape.h"
 #include "undelete/describe.h"
 
@@ -107,11 +106,8 @@ int RunUndelete(const Invocation& invocation) {
     return Fail(kUsage, "--change: give a revision that `history` lists");
   }
   const ops::Context context = session.context();
-  auto backups = ops::OpenBackups(context);
+  const auto backups = ops::OpenBackups(context);
   if (!backups.ok()) return Fail(backups.status());
-  // A point that is typed chooses its history itself.
-  if (flags.String("at").empty())
-    ops::FollowOneHistory(context, flags.String("timeline"), &*backups);
   const auto result =
       history::Undelete(context, *backups,
                         {.query = {.name = session.words.empty() ? "" : session.words[0],

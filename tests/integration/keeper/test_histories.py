@@ -3,10 +3,13 @@ import json
 import shutil
 
 import pytest
+from generated_history import Workload, deployment
 from harness.db_file import without_checksums
+from harness.ssh_hosts import MANIFESTS, Plane
 from rig import DAMAGED, OK, UNPROVEN, wait_for
 from test_compacted_position import SERVERS, rig_of
 from test_membership import share_store
+from test_recover import hold
 from test_reverts import now, offered, put_back, save_copy, state_in
 from test_storage import Proxy, block, unblock
 
@@ -97,6 +100,7 @@ def test_a_running_keeper_ends_a_timeline_that_gets_a_second_history(new_rig):
 
 def test_every_reader_fails_where_the_plan_can_only_join_two_histories(new_rig):
     r = new_rig("engram")
+    Workload(r.client, 1).write([deployment("shop", "web", 1)])
     second, common = archive_and_hide(r)
     second.start()
     began = now()
@@ -108,13 +112,91 @@ def test_every_reader_fails_where_the_plan_can_only_join_two_histories(new_rig):
     for one in second.json("list", "--all"):
         if one["kind"] == "segment" and one["last_revision"] <= common + 6 and one["last_seen"] > began[:23]:
             (second.store() / one["name"]).unlink()
-    target = r.folder / "mixed"
+    second.fails(DAMAGED, "verify", "--all")  # from now on, plans have the other history's segments
+    r.member.kill()
+    target, plan = r.folder / "mixed", str(r.folder / "plan")
+    assert "needs --unproven" in second.ok("plan", "--to", newest, "--out", plan).err
     for command in (["export", "--at", newest], ["get", "/common", "--at", newest], ["diff", str(common), newest], ["sandbox", "--at", newest],
-                    ["restore", "--to", newest, "--data-dir", str(target)], ["drill", "run", "--to", newest]):
+                    ["undelete", "deploy/web", "-n", "shop", "--at", newest], ["restore", "--to", newest, "--data-dir", str(target)],
+                    ["apply", "--plan", plan, "--name", "m1", "--data-dir", str(target)], ["drill", "run", "--to", newest]):
         run = second.run(*command)
-        assert run.code in (DAMAGED, UNPROVEN) and "/lost/" not in run.out, str(run)
+        assert run.code in (DAMAGED, UNPROVEN) and "proof failed" in run.err + run.out, str(run)
+        assert not run.out or command[0] == "drill", str(run)
     assert not target.exists()
     assert not second.restore(newest, "mixed", "--unproven")[1]["proven"]
+
+
+@pytest.mark.slow
+def test_recover_fails_where_the_plan_can_only_join_two_histories(tmp_path, cleanup):
+    plane = cleanup.enter_context(Plane(tmp_path / "plane")).create(names=("m1",))
+    (host,), store = plane.members, plane.folder / "store"
+    plane.put("/common")
+    plane.back_up()
+    hold(host)
+    host.sh(f"cp -a {host.data_dir}/member /root/image")
+    shutil.copytree(store, tmp_path / "common")
+
+    def archive(side, count):
+        """From the image on, by a new keeper. Returns the newest revision."""
+        host.sh(f"rm -r {host.data_dir}/member /var/lib/engram-keeper; cp -a /root/image {host.data_dir}/member; mv {MANIFESTS}.stopped/* {MANIFESTS}")
+        snapshots = len(list(store.rglob("*.db.zst*.manifest")))
+        host.sh("engram-keeper run </dev/null >/var/log/keeper.log 2>&1 & echo $! >/root/pid")
+        wait_for("a snapshot", lambda: len(list(store.rglob("*.db.zst*.manifest"))) > snapshots, seconds=120)
+        for i in range(count):
+            newest = plane.put(f"/{side}/{i}")
+            wait_for("its segment", lambda newest=newest: list(store.rglob(f"*-{newest:016x}-*.seg.manifest")), seconds=120)
+        host.sh("kill -9 $(cat /root/pid)")
+        hold(host)
+        return newest
+
+    lost = archive("lost", 1)
+    store.joinpath("prod").rename(tmp_path / "lost")
+    shutil.copytree(tmp_path / "common/prod", store / "prod")
+    newest = archive("kept", 2)
+    (first,) = store.rglob(f"{lost:016x}-{lost:016x}-*.seg")
+    first.unlink()
+    for writer in (tmp_path / "lost").glob("*-*/*"):
+        shutil.copytree(writer, store / "prod" / writer.relative_to(tmp_path / "lost"), dirs_exist_ok=True)
+    host.sh(f"engram-keeper verify --all; rm -r {host.data_dir}/member")
+
+    run = plane.run("--yes", "--to", newest)
+    assert run.returncode in (DAMAGED, UNPROVEN) and "proof failed" in run.stderr, run
+    assert not host.path(f"{host.data_dir}/member").exists() and not host.member_process()
+
+
+def test_a_revision_that_two_histories_have_names_no_change(new_rig):
+    r = new_rig("engram")
+    Workload(r.client, 1).write([deployment("shop", "web", 1)])
+    shared = Workload(r.client, 1).write([deployment("shop", "web", 2)])
+    second, common = archive_and_hide(r)
+    second.start()
+    assert Workload(r.member.client(), 1).write([deployment("shop", "web", 3, ready=2)]) == common + 1
+    second.archived(put_keys(r, "kept", 8))
+    second.stop()
+    deliver_spool(r)
+    revert = ("undelete", "deploy/web", "-n", "shop", "--revert", "--change")
+    assert "two histories" in second.fails(UNPROVEN, *revert, str(common + 1)).err
+    assert "two histories" not in second.run(*revert, str(shared)).err
+
+
+@pytest.mark.parametrize("state", ["lost", "reverted"])
+@pytest.mark.parametrize("reverted", [True, False], ids=["reverted", "only compacted"])
+def test_a_keeper_that_has_not_seen_the_last_revisions_finds_a_revert_across_a_compaction(new_rig, state, reverted):
+    r = new_rig("engram")
+    r.client.put("/common", "v")
+    r.keeper.ok("backup")
+    save_copy(r, "image")
+    shutil.copytree(r.keeper.state_dir, r.folder / "state")
+    r.keeper.start().archived(put_keys(r, "lost", 6))
+    r.keeper.stop()
+    shutil.rmtree(r.keeper.state_dir)
+    if state == "reverted":
+        shutil.copytree(r.folder / "state", r.keeper.state_dir)
+    if reverted:
+        revert(r)
+    r.member.client().compact(put_keys(r, "kept", 12))
+    run = r.keeper.run("backup")
+    assert (run.code, len(r.keeper.windows())) == ((UNPROVEN, 2) if reverted else (OK, 1)), run
 
 
 @pytest.mark.parametrize("segment", [0.2, 0], ids=["archive", "snapshots only"])

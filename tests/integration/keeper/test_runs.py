@@ -224,6 +224,7 @@ def test_a_downgrade_takes_a_snapshot(new_rig: NewRig) -> None:
     r.keeper.start().archived(r.client.put("a", "v"))
     r.client.call("/v3/maintenance/downgrade", {"action": "ENABLE", "version": "3.6"})
     wait_for("a snapshot for 3.6", lambda: any(o["storage_version"] == "3.6.0" for o in manifests(r.keeper, "full")), seconds=60)
+    assert "it needs Engram, or etcd 3.6 or later" in r.keeper.ok("restore", "--data-dir", str(r.folder / "restored")).out
 
 
 def test_a_daemon_that_starts_while_its_only_store_is_away_spools(new_rig: NewRig) -> None:

@@ -341,10 +341,9 @@ absl::StatusOr<Json> GetDiff(const Call& call) {
 // Without a kubeconfig it only plans.
 absl::StatusOr<Json> GetUndelete(const Call& call) {
   ASSIGN_OR_RETURN(const int64_t change, call.Revision("change"));
-  const ops::Backups backups = call.Text("at").empty() ? call.OneHistory() : call.backups;
   ASSIGN_OR_RETURN(
       const history::UndeleteResult plan,
-      history::Undelete(call.context, backups,
+      history::Undelete(call.context, call.backups,
                         {.query = {.name = call.Text("object"), .ns = call.Text("namespace")},
                          .at = call.Point("at"),
                          .since = call.Point("since"),

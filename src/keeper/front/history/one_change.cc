@@ -13,6 +13,7 @@
 #include "catalog/timetable.h"
 #include "history/histories.h"
 #include "history/timelines.h"
+#include "ops/forks.h"
 #include "text/escape.h"
 #include "text/format.h"
 
@@ -90,6 +91,23 @@ absl::StatusOr<std::vector<restore::Change>> ReadAfterChange(
 }
 
 }  // namespace
+
+absl::Status CheckOneHistoryHas(const Context& context, const Backups& backups,
+                                const std::string& timeline, int64_t revision) {
+  ASSIGN_OR_RETURN(const auto timelines, TimelinesToRead(backups, timeline));
+  ops::Forks forks(context, backups);
+  for (const catalog::Timeline& one : timelines) {
+    if (forks.OfOtherHistories(one).empty()) continue;
+    const auto state =
+        forks.OfRevision({.timeline = one, .revision = revision}, /*timeline_named=*/true, 0);
+    if (ExitOf(state.status()) != kUnproven) continue;
+    return Failure(kUnproven,
+                   fmt::format("two histories of timeline {} have revision {}, so it names no one "
+                               "change; --revert --at TIME brings back a whole version of either",
+                               one.Name(), revision));
+  }
+  return absl::OkStatus();
+}
 
 absl::StatusOr<FoundChange> FindOneChange(const Context& context, const Backups& backups,
                                           const UndeleteRequest& request, ObjectReader& reader) {

@@ -13,6 +13,7 @@
 #include "history/deletions.h"
 #include "history/one_change.h"
 #include "history/undelete_plan.h"
+#include "ops/forks.h"
 #include "text/escape.h"
 #include "text/format.h"
 #include "undelete/execute.h"
@@ -188,9 +189,13 @@ absl::StatusOr<UndeleteResult> RevertChange(const Context& context, const Backup
   return result;
 }
 
-absl::StatusOr<UndeleteResult> UndeleteFrom(const Context& context, const Backups& backups,
+absl::StatusOr<UndeleteResult> UndeleteFrom(const Context& context, Backups backups,
                                             const UndeleteRequest& request,
                                             std::optional<undelete::Kubeconfig> kubeconfig) {
+  if (request.change != 0)
+    RETURN_IF_ERROR(CheckOneHistoryHas(context, backups, request.timeline, request.change));
+  // A point that is typed chooses its history itself.
+  if (request.at.empty()) ops::FollowOneHistory(context, request.timeline, &backups);
   UndeleteResult result;
   ASSIGN_OR_RETURN(ObjectReader reader, ObjectReader::Open(context, backups, request.options));
   if (request.change != 0)
@@ -244,7 +249,7 @@ absl::StatusOr<UndeleteResult> Undelete(const Context& context, const Backups& b
                               std::chrono::seconds(1));
   Backups later = backups;
   RETURN_IF_ERROR(later.Reload());
-  return UndeleteFrom(context, later, request, kubeconfig);
+  return UndeleteFrom(context, std::move(later), request, kubeconfig);
 }
 
 nlohmann::json ToJson(const UndeleteResult& result) {
