@@ -25,6 +25,8 @@ extern "C" int LLVMFuzzerTestOneInput(const uint8_t* data, size_t size) {
     base::SeededRandom random(1);
     repository::OpenKeyring(*keyring, {vault::Identity::Generate(random)}).IgnoreError();
   }
+  if (const auto keys = vault::DecodeFileKeys(line); keys.ok())
+    CHECK(vault::EncodeFileKeys(*keys).view() == line);
   repository::DecodeSignatureList(line).IgnoreError();
   repository::DecodeKitDrill(line).IgnoreError();
   if (const auto claimed = ledger::SignatureOf(line)) CHECK(!claimed->key_id.empty());

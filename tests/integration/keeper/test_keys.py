@@ -1,8 +1,10 @@
 """Who can open what, and that stock tools can."""
+import base64
 import json
+import shutil
 import subprocess
 
-from kit_site import opens
+from kit_site import age
 from rig import DAMAGED, ENGRAM, KEY, OK, ROOT, USAGE, Load, compare, program, rig, rng, tool
 from scenarios import scenario
 
@@ -174,7 +176,7 @@ def test_rewrapped_backups_open_with_the_new_key_alone(kind):
         assert r.keeper.json("list", "--all") == before
         for number in range(2):
             (keyring,) = r.keeper.store(number).glob("prod=setup/kit/*")
-            assert keyring.name.startswith("keyring-") and opens(fresh, r.keeper.store(number), before[0]["name"])
+            assert keyring.name.startswith("filekeys-")
         r.keeper.configure(identity=fresh)
         r.keeper.ok("verify", "--all", "--deep")
         folder, report = r.keeper.restore("latest", "with-fresh", "--no-bump")
@@ -184,3 +186,29 @@ def test_rewrapped_backups_open_with_the_new_key_alone(kind):
         r.keeper.archived(r.client.put("/after", "1"))
         r.keeper.stop()
         r.keeper.ok("verify", "--all", "--deep")
+
+
+@scenario(kinds=("engram",))
+def test_a_rewrap_opens_no_other_cluster_of_the_old_identity(kind):
+    with rig(kind) as r:
+        keeper, other = r.keeper, r.another_keeper("other")
+        other.configure(recipients=keeper.recipients[1:], identity=None, sign=keeper.sign)
+        for value, one in enumerate((other, keeper)):
+            r.client.put("/a", str(value))
+            one.ok("backup")
+
+        # Twice, each time with only the identity before.
+        old = keeper.recovery
+        for name in ("second", "third"):
+            fresh = r.folder / name
+            keeper.configure(identity=fresh, recipients=[keeper.plain("keys", "generate", "--identity", str(fresh)).out.split()[-1]])
+            keeper.ok("keys", "rewrap", "--yes", "--identity", str(old))
+            assert keeper.ok("get", "/a").out.strip() == "1"
+            old = fresh
+
+        for path in keeper.store().glob("prod=setup/kit/*"):
+            sealed = base64.b64decode(json.loads(path.read_text().splitlines()[0])["identities"])
+            assert b"AGE-SECRET-KEY" not in age([r.folder / "second", fresh], sealed)
+        shutil.copytree(keeper.store() / "prod=setup/kit", other.store() / "prod=setup/kit")
+        other.configure(identity=fresh)
+        other.fails(KEY, "get", "/a")

@@ -1,8 +1,10 @@
 """One kit, through new clusters, keys and stores, and what a theft changes. The program `age` says who can decrypt."""
 # ruff: noqa: F811
+import base64
 import itertools
 import json
 import os
+import re
 import shutil
 import signal
 import subprocess
@@ -71,6 +73,26 @@ def test_a_node_neither_reads_nor_forges_the_backups_of_another_cluster(site):
     shutil.copy(node.parent / "signing.key", loot.parent)
     site.back_up("search", "forged", loot)
     assert site.value("search", "--kit", site.kit) == site.value("search", "--config", site.keepers["search"][0]) == "true"
+
+
+@pytest.mark.parametrize("kit_decrypts", [True, False])
+def test_an_added_recipient_gets_no_identity_that_another_cluster_shares(site, kit_decrypts):
+    recovery, auditor = (site.folder / name for name in ("recovery", "auditor"))
+    of_recovery, of_auditor = (site.run("keys", "generate", "--identity", path).out.split()[-1] for path in (recovery, auditor))
+    site.add_cluster("trade", flags=() if kit_decrypts else ("--recipient", of_recovery))
+    config, store = site.keepers["trade"][0], site.folder / "store"
+    first_day, _ = site.back_up("trade", "first day")
+    other = site.steal(config)
+    other.write_text(other.read_text().replace("trade", "search"))
+    theirs = site.run("backup", "--config", other, "-o", "json").json["name"]
+    config.write_text(config.read_text().replace("  identity_file:", f"    - {of_auditor}\n  identity_file:"))
+
+    site.rotate(*() if kit_decrypts else ("--identity", recovery))
+    _, newest = site.back_up("trade", "rotated")
+    assert opens(auditor, store, newest) and not opens(auditor, store, theirs)
+    assert site.value("trade", "--at", first_day, "--config", config) == "first day"
+    keyring = max(store.glob("trade=setup/kit/keyring-*"), key=lambda path: path.stat().st_mtime_ns)
+    assert age([site.kit if kit_decrypts else recovery], base64.b64decode(json.loads(keyring.read_text().splitlines()[0])["identities"]))
 
 
 @pytest.mark.parametrize("stolen", ["node", "kit"])
@@ -237,6 +259,25 @@ def test_a_set_up_of_release_0_3_is_upgraded_and_its_kit_goes_on_working(set_up,
     for source in (["--kit", site.kit], ["--config", site.keepers["etcd"][0]]):
         assert [site.value("etcd", "--at", point, *source) for point in (2, "latest")] == ["1", "moved"]
     assert "have moved" in site.run("get", "/a", "--kit", old, code=UNREACHABLE).err
+
+
+def test_an_upgrade_gives_no_node_the_recovery_identity(set_up, adopt):
+    """Other clusters may share it. Here it alone opens the old backups, as after a total loss."""
+    folder, member = set_up
+    site = Site(folder, adopt)
+    config, identity = folder / "etc/keeper.yaml", folder / "etc/identity"
+    site.members["etcd"], site.keepers["etcd"] = member.start(), [config]
+    shutil.move(folder / "etc/recovery-kit", site.kit)
+    (old,) = site.run("list", "--config", config, "-o", "json").json
+    identity.unlink()
+    fresh = site.run("keys", "generate", "--identity", identity).out.split()[-1]
+    config.write_text(config.read_text().replace(re.findall(r"age1\w+", config.read_text())[0], fresh))
+
+    assert "keys rewrap" in site.run("keys", "upgrade", "--kit", site.kit, *site.keeper_flags(), "--yes").err
+    site.run("keys", "rewrap", "--yes", "--identity", site.kit, "--config", config)
+    site.rotate(kit=folder / "safe/recovery-kit-2")
+    assert site.value("etcd", "--at", 2, "--config", config) == "1"
+    assert opens(site.kit, folder / "store", old["name"]) and not opens(identity, folder / "store", old["name"])
 
 
 def test_a_rewrapped_store_of_release_0_3_survives_a_theft_and_a_move(site, cleanup):

@@ -75,6 +75,19 @@ std::vector<std::string> Authority::Recipients() const {
   return recipients;
 }
 
+// An old identity may open other clusters too, so a recipient that was only added to this one gets
+// none. For a kit without an identity, the first recovery recipient stands in.
+absl::StatusOr<std::vector<std::string>> Authority::KeyringRecipients() const {
+  const auto given = repository::LoadReaderKeys(context_.env, context_.config);
+  if (!given.ok()) return WithExit(kKey, given.status());
+  std::vector<std::string> recipients;
+  for (const std::string& one : Recipients()) {
+    if (recipients.size() < 2 || repository::FindIdentity(given->identities, one) != nullptr)
+      recipients.push_back(one);
+  }
+  return recipients;
+}
+
 absl::StatusOr<std::vector<vault::Identity>> Authority::Keyring(std::vector<vault::Identity> more) {
   const auto configured = repository::LoadReaderKeys(context_.env, context_.config);
   if (!configured.ok()) return WithExit(kKey, configured.status());
@@ -94,7 +107,7 @@ absl::StatusOr<vault::Identity> Authority::IdentityInUse() {
 absl::Status Authority::Keep(const std::vector<vault::Identity>& identities) {
   ASSIGN_OR_RETURN(std::vector<vault::Identity> all, Keyring(identities));
   for (const vault::Identity& identity : identities) repository::AddIdentity(identity, &all);
-  const std::vector<std::string> recipients = Recipients();
+  ASSIGN_OR_RETURN(const std::vector<std::string> recipients, KeyringRecipients());
   const bool is_kept = std::ranges::all_of(recipients, [&](const std::string& recipient) {
     const auto opened = repository::OpenedBy(folders_, recipient, {key_.verifying_key()});
     return std::ranges::all_of(all, [&](const vault::Identity& identity) {

@@ -31,8 +31,8 @@ class Authority {
   std::vector<std::string> Recipients() const;
   // The keepers' identity that is in use. kKey.
   absl::StatusOr<vault::Identity> IdentityInUse();
-  // Lets each of Recipients() open these and all that the keyring holds. Call it before Save():
-  // the record must not name an identity that is nowhere.
+  // Lets the keepers and the kit's holder open these and all that the keyring holds. Call it before
+  // Save(): the record must not name an identity that is nowhere.
   absl::Status Keep(const std::vector<vault::Identity>& identities);
 
   // Writes the record if it has changed, or `again`.
@@ -40,6 +40,7 @@ class Authority {
 
  private:
   Authority(const Context& context, config::Kit kit, const vault::SigningKey& key);
+  absl::StatusOr<std::vector<std::string>> KeyringRecipients() const;
   absl::StatusOr<std::vector<vault::Identity>> Keyring(std::vector<vault::Identity> more);
 
   Context context_;

@@ -199,6 +199,7 @@ class FormerKeysFinder {
 
     // Only backups from before the first record can have an identity that no keyring holds.
     ASSIGN_OR_RETURN(const auto lists, RecipientsOfBackups());
+    bool closed = false;
     for (const std::vector<std::string>& recipients : lists) {
       // `init` and `recover` put the keepers' recipient first.
       if (recipients.size() > 1 && !kit_.identities.empty() && !IsOfKit(recipients.front()))
@@ -209,10 +210,22 @@ class FormerKeysFinder {
           })) {
         continue;
       }
-      for (const std::string& recipient : recipients) {
-        if (const auto* identity = repository::FindIdentity(kit_.identities, recipient))
-          repository::AddIdentity(*identity, &identities);
+      // A recovery identity may be shared with other clusters, so no node gets one that it lacks.
+      bool held = false;
+      for (const ParsedKeeper& keeper : keepers_) {
+        for (const std::string& recipient : recipients) {
+          const auto* const identity = repository::FindIdentity(keeper.identities, recipient);
+          if (identity != nullptr) repository::AddIdentity(*identity, &identities);
+          held = held || identity != nullptr;
+        }
       }
+      closed = closed || !held;
+    }
+    if (closed) {
+      context_.messages.Note(fmt::format(
+          "some backups of `{0}` are for no identity of its keepers. If those are to read them, "
+          "run this on one of their hosts: engram-keeper keys rewrap {0} --yes --identity KIT",
+          context_.cluster.name));
     }
     return absl::OkStatus();
   }

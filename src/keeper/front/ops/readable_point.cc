@@ -12,6 +12,7 @@
 #include "catalog/coverage.h"
 #include "catalog/reach.h"
 #include "catalog/timetable.h"
+#include "vault/file_keys.h"
 
 namespace ops {
 namespace {
@@ -20,11 +21,9 @@ namespace {
 // without any identity only plans.
 class IsReadable {
  public:
-  explicit IsReadable(const Backups& backups) : stores_(backups.cluster().stores) {
-    for (const vault::Identity& identity : backups.keys().identities) {
-      recipients_.push_back(identity.recipient().ToString());
-    }
-  }
+  explicit IsReadable(const Backups& backups)
+      : stores_(backups.cluster().stores),
+        recipients_(vault::RecipientsOpenedBy(backups.keys().identities)) {}
   bool Opens(const catalog::Object& object) const {
     return recipients_.empty() || catalog::OpensFor(object, recipients_);
   }

@@ -1,5 +1,5 @@
 // `keys rewrap`: after the recipients of a configuration were edited, lets the new ones open the
-// older backups. It stores one keyring, and changes no backup.
+// older backups. It stores the keys of their files, passes no identity on, and changes no backup.
 #pragma once
 
 #include <cstdint>
@@ -28,8 +28,8 @@ struct RewrapResult {
   uint64_t bytes = 0;
 
   bool executed = false;
-  std::vector<repository::BadCopy> failed;  // no identity here opens them
-  absl::Status outcome;                     // kKey unless that is empty
+  std::vector<repository::BadCopy> failed;  // no identity here opens them, or none can be read
+  absl::Status outcome;                     // an error unless that is empty
 };
 absl::StatusOr<RewrapResult> Rewrap(const Context& context, const RewrapRequest& request);
 nlohmann::json ToJson(const RewrapResult& result);

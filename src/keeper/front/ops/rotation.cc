@@ -196,8 +196,8 @@ class Rotation {
     if (!NeedsNewKit()) return kit;
     kit.replaces = KitFingerprint(old_, why_);
     kit.signing = vault::SigningKey::Generate(context_.env.random);
-    // An upgraded kit needs a new one too: the old one may have to go into a keyring, and further
-    // clusters must not be encrypted to what this one's nodes can open.
+    // An upgraded kit needs a new one too: a node may have the old one, and further clusters must
+    // not be encrypted to what this one's nodes can open.
     if (why_ == Renewal::kStolen || !kit.identities.empty())
       kit.identities.push_back(vault::Identity::Generate(context_.env.random));
     return kit;

@@ -56,6 +56,7 @@ absl::Status AddEndorsed(KitFolders& folders, ReaderKeys* keys) {
 void AddKeyring(KitFolders& folders, ReaderKeys* keys) {
   for (const vault::Identity& identity : ReadKeyring(folders, keys->identities))
     AddIdentity(identity, &keys->identities);
+  ReadFileKeys(folders, keys->identities);
 }
 
 absl::StatusOr<ReaderKeys> KeysInForce(const Repository& backups) {

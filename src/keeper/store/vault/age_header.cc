@@ -6,6 +6,7 @@
 
 #include "base/status.h"
 #include "vault/crypto.h"
+#include "vault/file_keys.h"
 
 namespace vault {
 namespace {
@@ -160,7 +161,13 @@ absl::StatusOr<std::optional<FileKey>> OpenStanza(const Stanza& stanza, const Id
   return std::optional<FileKey>(file_key);
 }
 
-absl::StatusOr<FileKey> FindFileKey(const Header& header, std::span<const Identity> identities) {
+absl::StatusOr<FileKey> FindFileKey(const Header& header, std::string_view covered,
+                                    std::span<const Identity> identities) {
+  for (const Identity& identity : identities) {
+    for (const FileKey& key : RememberedFileKeys(identity, header.mac)) {
+      if (EqualInConstantTime(HeaderMac(key, covered), header.mac)) return key;
+    }
+  }
   for (const Stanza& stanza : header.stanzas) {
     if (stanza.arguments[0] != kX25519) continue;
     for (const Identity& identity : identities) {
@@ -215,8 +222,9 @@ absl::StatusOr<std::string> MakeHeader(const FileKey& file_key,
 absl::StatusOr<FileKey> OpenHeader(std::string_view text, std::span<const Identity> identities) {
   ASSIGN_OR_RETURN(const Header header, ParseHeader(text));
   RETURN_IF_ERROR(CheckStanzas(header.stanzas));
-  ASSIGN_OR_RETURN(const FileKey file_key, FindFileKey(header, identities));
-  const base::Digest mac = HeaderMac(file_key, text.substr(0, header.covered_bytes));
+  const std::string_view covered = text.substr(0, header.covered_bytes);
+  ASSIGN_OR_RETURN(const FileKey file_key, FindFileKey(header, covered, identities));
+  const base::Digest mac = HeaderMac(file_key, covered);
   if (!EqualInConstantTime(mac, header.mac)) {
     return absl::DataLossError("age header: it was changed after it was written (its MAC differs)");
   }
