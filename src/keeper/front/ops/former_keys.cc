@@ -61,7 +61,14 @@ class FormerKeysFinder {
     }
     for (const auto& [signer, endorsement] : (*record)->signers)
       AddSigner(signer, endorsement.host);
-    former_.listed.merge(repository::ReadSignatureLists(folders_, key));
+    repository::SignatureLists lists = repository::ReadSignatureLists(folders_, key);
+    if (why_ == Renewal::kStolen && !lists.HasAllOf(**record)) {
+      context_.messages.Warn(fmt::format(
+          "the stores of `{}` have lost a list of signatures from an earlier theft, so the new kit "
+          "does not trust the backups on it: keep the old kit",
+          context_.cluster.name));
+    }
+    former_.listed.merge(lists.marks);
     former_.replaced_recipients.insert((*record)->replaced_recipients.begin(),
                                        (*record)->replaced_recipients.end());
     if (!(*record)->recipient.empty()) former_.keepers_recipients.insert((*record)->recipient);

@@ -247,7 +247,8 @@ class Rotation {
       if (!record.revoked.contains(signer) && signer != kit_.Signer())
         record.signers.try_emplace(signer, repository::KitRecord::Endorsement{.host = host});
     }
-    return repository::ListSignatures(authority.folders(), std::move(marks), authority.key());
+    return repository::ListSignatures(authority.folders(), std::move(marks), authority.key(),
+                                      &record);
   }
 
   // Clusters that share a keeper share its identity.
@@ -346,8 +347,8 @@ absl::Status FinishRotation(const Context& context) {
     RETURN_IF_ERROR(CheckBucketsAnswer(context, authority.folders().stores()));
     ASSIGN_OR_RETURN(vault::SignatureMarks marks,
                      repository::CollectSignatures(authority.folders(), record.revoking));
-    RETURN_IF_ERROR(
-        repository::ListSignatures(authority.folders(), std::move(marks), authority.key()));
+    RETURN_IF_ERROR(repository::ListSignatures(authority.folders(), std::move(marks),
+                                               authority.key(), &record));
   }
   record.revoking.clear();
   record.rotating = false;

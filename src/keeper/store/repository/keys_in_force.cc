@@ -41,15 +41,16 @@ absl::Status AddEndorsed(KitFolders& folders, ReaderKeys* keys) {
   if (record->revoked.empty()) return absl::OkStatus();
 
   for (const std::string& signer : record->revoked) RETURN_IF_ERROR(AddSigner(signer, keys));
-  const auto listed =
-      std::make_shared<const vault::SignatureMarks>(ReadSignatureLists(folders, kit));
+  SignatureLists lists = ReadSignatureLists(folders, kit);
+  // The backups of a lost list would be ignored like a thief's, which must be a finding.
+  const bool lost = lists.marks.empty() || !lists.HasAllOf(*record);
+  const auto listed = std::make_shared<const vault::SignatureMarks>(std::move(lists.marks));
   for (vault::VerifyingKey& key : keys->trusted) {
     if (!record->revoked.contains(key.ToString())) continue;
     key = key.LimitedTo(listed);
-    // The lists are lost. All earlier backups would be ignored, which must be a finding.
-    if (listed->empty()) keys->revoked.push_back(key);
+    if (lost) keys->revoked.push_back(key);
   }
-  if (listed->empty()) std::erase_if(keys->trusted, std::mem_fn(&vault::VerifyingKey::limited));
+  if (lost) std::erase_if(keys->trusted, std::mem_fn(&vault::VerifyingKey::limited));
   return absl::OkStatus();
 }
 

@@ -43,6 +43,7 @@ std::vector<config::StoreLocation> ReadLocations(ledger::Fields& in, std::string
 KitRecord JoinedRecord(KitRecord newer, const KitRecord& older) {
   newer.signers.insert(older.signers.begin(), older.signers.end());
   newer.revoked.insert(older.revoked.begin(), older.revoked.end());
+  newer.lists.insert(older.lists.begin(), older.lists.end());
   newer.replaced_recipients.insert(older.replaced_recipients.begin(),
                                    older.replaced_recipients.end());
   newer.kit_replaced = newer.kit_replaced || older.kit_replaced;
@@ -98,6 +99,7 @@ absl::StatusOr<KitRecord> DecodeKitRecord(std::string_view line) {
     });
     record.revoked = in.SetOfTexts("revoked");
     record.revoking = in.SetOfTexts("revoking");
+    record.lists = in.SetOfTexts("lists", false);
     record.recipient = in.Text("recipient");
     record.other_recipients = in.Texts("other_recipients");
     record.replaced_recipients = in.SetOfTexts("replaced_recipients");
@@ -142,6 +144,7 @@ nlohmann::json KitRecordJson(const KitRecord& record) {
           {"signers", signers},
           {"revoked", record.revoked},
           {"revoking", record.revoking},
+          {"lists", record.lists},
           {"recipient", record.recipient},
           {"other_recipients", record.other_recipients},
           {"replaced_recipients", record.replaced_recipients},

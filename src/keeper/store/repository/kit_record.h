@@ -32,6 +32,7 @@ struct KitRecord {
   // Only those signatures of them count that the kit has listed (signature_lists.h).
   std::set<std::string> revoked;
   std::set<std::string> revoking;  // among them: keepers may still sign with these
+  std::set<std::string> lists;     // the files that list those signatures
 
   std::string recipient;                      // of the keepers' identity; empty: no encryption
   std::vector<std::string> other_recipients;  // besides that one and the kit's

@@ -74,13 +74,19 @@ absl::StatusOr<vault::SignatureMarks> DecodeSignatureList(std::string_view line)
   return marks;
 }
 
-vault::SignatureMarks ReadSignatureLists(KitFolders& folders, const vault::VerifyingKey& kit) {
-  vault::SignatureMarks marks;
+bool SignatureLists::HasAllOf(const KitRecord& record) const {
+  return std::ranges::includes(names, record.lists);
+}
+
+SignatureLists ReadSignatureLists(KitFolders& folders, const vault::VerifyingKey& kit) {
+  SignatureLists lists;
   for (const KitFile& file : folders.Read(folders.Names(SignatureListPrefix(kit)))) {
-    if (file.signer == kit)
-      marks.merge(DecodeSignatureList(file.line).value_or(vault::SignatureMarks()));
+    absl::StatusOr<vault::SignatureMarks> marks = DecodeSignatureList(file.line);
+    if (file.signer != kit || !marks.ok()) continue;
+    lists.marks.merge(*marks);
+    lists.names.insert(file.name);
   }
-  return marks;
+  return lists;
 }
 
 absl::StatusOr<vault::SignatureMarks> CollectSignatures(const KitFolders& folders,
@@ -103,17 +109,18 @@ absl::StatusOr<vault::SignatureMarks> CollectSignatures(const KitFolders& folder
 }
 
 absl::Status ListSignatures(KitFolders& folders, vault::SignatureMarks marks,
-                            const vault::SigningKey& kit) {
-  for (const vault::SignatureMark& mark : ReadSignatureLists(folders, kit.verifying_key()))
-    marks.erase(mark);
+                            const vault::SigningKey& kit, KitRecord* record) {
+  SignatureLists earlier = ReadSignatureLists(folders, kit.verifying_key());
+  for (const vault::SignatureMark& mark : earlier.marks) marks.erase(mark);
+  record->lists.merge(earlier.names);
   for (auto next = marks.begin(); next != marks.end();) {
     std::string bytes;
     for (size_t count = 0; next != marks.end() && count < kMarksPerList; ++next, ++count)
       bytes.append(reinterpret_cast<const char*>(next->data()), next->size());
-    RETURN_IF_ERROR(folders
-                        .Write(SignatureListPrefix(kit.verifying_key()),
-                               {{"signatures", base::EncodeBase64(bytes)}}, kit)
-                        .status());
+    ASSIGN_OR_RETURN(const std::string name,
+                     folders.Write(SignatureListPrefix(kit.verifying_key()),
+                                   {{"signatures", base::EncodeBase64(bytes)}}, kit));
+    record->lists.insert(name);
   }
   return absl::OkStatus();
 }

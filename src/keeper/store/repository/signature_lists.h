@@ -9,6 +9,7 @@
 
 #include "absl/status/statusor.h"
 #include "repository/kit_folder.h"
+#include "repository/kit_record.h"
 #include "vault/signing.h"
 
 namespace repository {
@@ -16,16 +17,22 @@ namespace repository {
 // Pure. DataLoss.
 absl::StatusOr<vault::SignatureMarks> DecodeSignatureList(std::string_view line);
 
-// All that this kit has listed.
-vault::SignatureMarks ReadSignatureLists(KitFolders& folders, const vault::VerifyingKey& kit);
+// All that a kit has listed.
+struct SignatureLists {
+  vault::SignatureMarks marks;
+  std::set<std::string> names;  // of the intact files
+
+  bool HasAllOf(const KitRecord& record) const;
+};
+SignatureLists ReadSignatureLists(KitFolders& folders, const vault::VerifyingKey& kit);
 
 // Those that these signers have on any object of the cluster and its imports, in the stores of
 // `folders` that are open. It reads every signed object, and no backup.
 absl::StatusOr<vault::SignatureMarks> CollectSignatures(const KitFolders& folders,
                                                         const std::set<std::string>& signers);
 
-// Adds those that the kit has not listed yet.
+// Adds those that the kit has not listed yet, and names all lists in `record`.
 absl::Status ListSignatures(KitFolders& folders, vault::SignatureMarks marks,
-                            const vault::SigningKey& kit);
+                            const vault::SigningKey& kit, KitRecord* record);
 
 }  // namespace repository
