@@ -83,11 +83,16 @@ absl::Status ChangeLocalKeeper(const Session& session, const std::string& path, 
   return ops::ApplyKeeperChange(session.env, found, change);
 }
 
+bool IsLeftOut(const config::Cluster& cluster, ops::Renewal why) {
+  return why == ops::Renewal::kStolen && !cluster.unusable.empty();
+}
+
 absl::Status RenewAll(const Session& session, const LocalKeepers& local, const ops::OpenedKit& kit,
                       ops::Renewal why, std::vector<std::string>* changed) {
   std::set<std::string> covered;
   for (const ops::ClusterKeepers& cluster : local.clusters) {
     const ops::Context context = kit.ContextOf(session.env, cluster.cluster, session.messages);
+    if (IsLeftOut(context.cluster, why)) continue;
     for (const ops::FoundKeeper& keeper : cluster.keepers) {
       RETURN_IF_ERROR(ChangeLocalKeeper(
           session, keeper.config_path,
@@ -99,6 +104,7 @@ absl::Status RenewAll(const Session& session, const LocalKeepers& local, const o
   }
   for (const config::Cluster& cluster : kit.config.clusters) {
     if (why == ops::Renewal::kUpgrade) break;
+    if (IsLeftOut(cluster, why)) continue;
     if (!covered.contains(cluster.name) && why != ops::Renewal::kStolen) continue;
     RETURN_IF_ERROR(
         ops::FinishRotation(kit.ContextOf(session.env, cluster.name, session.messages)));
@@ -137,12 +143,17 @@ int RotateLocalKeepers(const Invocation& invocation, ops::Renewal why) {
     if (kit->must_be_saved) Warn(fmt::format("keep {}, and repeat this command", kit->path));
     return Fail(renewed);
   }
-  return PrintLocalEnd(
-      session, *kit, changed,
-      why == ops::Renewal::kStolen
-          ? "The thief can still read the earlier backups, and delete any: replace "
-            "the credentials of the stores.\n"
-          : "");
+  int exit =
+      PrintLocalEnd(session, *kit, changed,
+                    why == ops::Renewal::kStolen
+                        ? "The thief can still read the earlier backups, and delete any: replace "
+                          "the credentials of the stores.\n"
+                        : "");
+  for (const config::Cluster& cluster : kit->config.clusters) {
+    if (IsLeftOut(cluster, why))
+      exit = Fail(ops::KeepsStolenKeys(cluster.name, ops::Failure(kUnreachable, cluster.unusable)));
+  }
+  return exit;
 }
 
 int MoveLocalKeepers(const Invocation& invocation) {

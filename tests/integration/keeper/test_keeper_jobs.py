@@ -255,6 +255,19 @@ def test_a_cluster_that_fails_keeps_no_other_on_stolen_keys(new_plane, operator)
 
 
 @pytest.mark.slow
+def test_a_cluster_whose_store_is_away_keeps_no_other_on_stolen_keys(new_plane, operator):
+    plane = new_plane(("m1",))
+    operator.protect(plane)
+    end = "# kit-signer:"
+    operator.kit.write_text(operator.kit.read_text().replace(end, f"# cluster: away\n# store: {operator.folder}/not-mounted\n{end}"))
+    loot = keys_of(plane)
+    done = operator.run(*job(operator, plane, "keys", "rotate", "--stolen", "--yes"))
+    assert done.returncode == UNREACHABLE and "cluster away keeps its keys" in done.stderr.splitlines()[-1]
+    assert not set(keys_of(plane)) & set(loot) and "recovery-kit-2" in done.stdout
+    check_protected(operator, plane, "prod", f"--kit={operator.folder}/recovery-kit-2")
+
+
+@pytest.mark.slow
 def test_a_stolen_keeper_that_writes_on_does_not_stop_a_recovery(new_plane, operator):
     plane = new_plane(("m1",), units=True)
     (host,) = plane.members

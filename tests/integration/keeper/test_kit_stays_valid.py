@@ -142,6 +142,47 @@ def test_after_a_theft_the_old_keys_open_nothing_new_and_sign_nothing_trusted(si
     assert [site.value("trade", "--at", point, "--kit", newest) for point in (early, "latest")] == ["early", "true"]
 
 
+def test_the_loss_of_one_list_of_signatures_is_a_finding(site):
+    """The second list has what an old key signed while the command ran."""
+    site.add_cluster("trade").back_up("trade", "early")
+    old_keys, obstacle = site.steal(site.keepers["trade"][0]), site.folder / "trade-1/join-command"
+    obstacle.unlink()
+    (obstacle / "full").mkdir(parents=True)
+    site.run("keys", "rotate", "--stolen", "--kit", site.kit, *site.keeper_flags(), "--yes", code=USAGE)
+    site.back_up("trade", "meanwhile", old_keys)
+    shutil.rmtree(obstacle)
+    kit = site.rotate("--stolen")
+    site.back_up("trade", "later")
+    site.run("verify", "--kit", kit)
+    lists = list(site.folder.glob("store/trade=setup/kit/list-*"))
+    assert len(lists) == 2
+    for path in lists:
+        path.rename(site.folder / "away")
+        site.run("verify", "--kit", kit, code=DAMAGED)
+        (site.folder / "away").rename(path)
+
+
+def test_a_cluster_that_cannot_be_read_keeps_no_other_on_stolen_keys(site):
+    site.add_cluster("trade").back_up("trade", "trade")
+    early, _ = site.add_cluster("search", store="elsewhere").back_up("search", "early")
+    thief = site.steal(site.keepers["search"][0])
+    old = {name: signer_of(keepers[0]) for name, keepers in site.keepers.items()}
+    (site.folder / "elsewhere").rename(site.folder / "away")
+    failed = site.run("keys", "rotate", "--stolen", "--kit", site.kit, *site.keeper_flags(), "--yes", "-o", "json", code=UNREACHABLE)
+    assert "cluster search keeps its keys" in failed.err.splitlines()[-1]
+    kit = failed.json["recovery_kit"]
+    _, newest = site.back_up("trade", "renewed")
+    assert site.value("trade", "--kit", kit) == "renewed" and not opens(site.kit, site.folder / "store", newest)
+
+    (site.folder / "away").rename(site.folder / "elsewhere")
+    for job in ("rotate", "upgrade"):
+        assert "--stolen" in site.run("keys", job, "search", "--kit", kit, *site.keeper_flags("search"), "--yes", code=KEY).err
+    assert str(site.rotate("--stolen")) == kit and all(signer_of(keepers[0]) != old[name] for name, keepers in site.keepers.items())
+    site.back_up("search", "true")
+    site.back_up("search", "forged", thief)
+    assert [site.value("search", "--at", point, "--kit", kit) for point in (early, "latest")] == ["early", "true"]
+
+
 def test_commands_with_the_kit_are_audited_and_its_drill_counts(site):
     site.add_cluster("trade").back_up("trade", "1")
     configured = ["--config", site.keepers["trade"][0]]

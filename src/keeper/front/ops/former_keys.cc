@@ -34,6 +34,14 @@ class FormerKeysFinder {
     }
     if (record_.has_value() && record_->kit_replaced && why_ != Renewal::kStolen)
       return Failure(kKey, "this kit was replaced by `keys rotate --stolen`: use the new one");
+    // This would endorse the stolen signers.
+    if (!record_.has_value() && why_ != Renewal::kStolen &&
+        kit_.replaces.starts_with(kStolenMark) &&
+        kit_.FindCluster(context_.cluster.name) != nullptr) {
+      return Failure(kKey, fmt::format("`{}` may still have the keys from before a theft: run "
+                                       "`engram-keeper keys rotate --stolen` with the earlier kit",
+                                       context_.cluster.name));
+    }
     RETURN_IF_ERROR(CheckKitFits());
     RETURN_IF_ERROR(AddSigners());
     if (why_ == Renewal::kStolen) RETURN_IF_ERROR(CheckBucketsAnswer(context_, folders_.stores()));

@@ -18,6 +18,9 @@
 
 namespace ops {
 
+// Begins config::Kit::replaces in a kit that was made after a theft.
+inline constexpr char kStolenMark[] = "stolen";
+
 struct FormerKeys {
   std::map<std::string, std::string> signers;  // trusted so far, each with its host if known
   std::set<std::string> revoked;

@@ -10,6 +10,7 @@
 #include "config/load.h"
 #include "ops/backups.h"
 #include "ops/recover_stores.h"
+#include "ops/rotation.h"
 #include "provision/keeper_steps.h"
 #include "repository/verdict_recorder.h"
 #include "restore/members.h"
@@ -25,6 +26,7 @@ constexpr base::Duration kKeeperHeardWithin = 5 * repository::kVerdictEvery;
 struct KnownHosts {
   engine::Where where;
   std::vector<std::string> keepers;  // the host names of those that run
+  absl::Status read;                 // of the stores
 };
 
 absl::StatusOr<KnownHosts> KnownHostsOf(const Context& context) {
@@ -182,15 +184,25 @@ class ClustersRun {
   absl::StatusOr<JobResult> Run() {
     for (const Context& context : clusters_) {
       auto known = KnownHostsOf(context);
-      if (!known.ok()) return OfCluster(context, known.status());
-      known_.push_back(*std::move(known));
+      if (!known.ok() && !job_.is_urgent) return OfCluster(context, known.status());
+      // A store that is not mounted reads as empty.
+      if (job_.is_urgent && clusters_.size() > 1 && !context.cluster.unusable.empty())
+        known = Failure(kUnreachable, context.cluster.unusable);
+      known_.push_back(known.value_or(KnownHosts{.read = known.status()}));
     }
+    if (std::ranges::none_of(known_, [](const KnownHosts& one) { return one.read.ok(); }))
+      return OfCluster(clusters_.front(), known_.front().read);
     const engine::Operator& person = request_.hosts.person;
     if (clusters_.size() == 1) return RunOne(0, person);
 
     std::vector<std::string> plans(clusters_.size());
     JobResult looked;
     for (size_t i = 0; i < clusters_.size(); ++i) {
+      if (!known_[i].read.ok()) {
+        person.warn(fmt::format("cluster {} is left out: {}", clusters_[i].cluster.name,
+                                base::Message(known_[i].read)));
+        continue;
+      }
       engine::Operator reader = person;
       reader.confirm = [&](const std::string& plan) {
         plans[i] = plan;
@@ -231,6 +243,7 @@ class ClustersRun {
 
   absl::StatusOr<JobResult> RunOne(size_t i, const engine::Operator& person) {
     const Context& context = clusters_[i];
+    if (!known_[i].read.ok()) return KeepsStolenKeys(context.cluster.name, known_[i].read);
     ASSIGN_OR_RETURN(HostsRequest hosts, HostsOfCluster(request_, clusters_, known_, i));
     hosts.person = person;
     std::string names;

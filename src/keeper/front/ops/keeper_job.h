@@ -28,7 +28,7 @@ struct KeepersResult {
 struct KeeperJob {
   std::string name;
   std::string facts;       // see engine::Where
-  bool is_urgent = false;  // a keeper that was not found is a warning, and no refusal
+  bool is_urgent = false;  // a keeper that was not found, or a cluster that fails, stops no other
   // `keepers` are the nodes that have one. The plan has its table already, and `only_by_hand`.
   std::function<absl::Status(const Context&, const engine::Survey&,
                              const std::vector<engine::Node>& keepers, engine::Plan*)>

@@ -93,7 +93,7 @@ std::string KitFingerprint(const config::Kit& kit, Renewal why) {
   std::string keys = kit.Signer();
   for (const vault::Identity& identity : kit.identities) keys += identity.recipient().ToString();
   if (!kit.signing.has_value()) keys += kit.clusters.front().signers.front();
-  return fmt::format("{} {}", why == Renewal::kStolen ? "stolen" : "upgraded",
+  return fmt::format("{} {}", why == Renewal::kStolen ? kStolenMark : "upgraded",
                      base::DigestToHex(base::Sha256(keys)).substr(0, 16));
 }
 
@@ -134,18 +134,18 @@ class Rotation {
                       : std::nullopt;
     if (earlier.has_value()) {
       const OpenedKit next = OpenedAs(earlier->first, earlier->second, config_);
-      ASSIGN_OR_RETURN(const bool finished, IsFinished(next, earlier->second));
       // The old kit was given for another theft, so the one that has replaced it goes too.
-      if (why_ == Renewal::kStolen && finished) {
+      if (why_ == Renewal::kStolen && IsFinished(next, earlier->second)) {
         const Context of_next =
             next.ContextOf(context_.env, context_.cluster.name, context_.messages);
         return Rotation(of_next, why_, earlier->second, keepers_).Begin();
       }
     }
     for (const auto& [name, keepers] : keepers_) {
-      ASSIGN_OR_RETURN(former_[name],
-                       FindFormerKeys(ContextFor(context_, config_, *config_.FindCluster(name)),
-                                      old_, why_, keepers));
+      auto former = FindFormerKeys(ContextFor(context_, config_, *config_.FindCluster(name)), old_,
+                                   why_, keepers);
+      if (!former.ok()) RETURN_IF_ERROR(LeaveOut(name, former.status()));
+      if (former.ok()) former_[name] = *std::move(former);
     }
 
     kit_ = earlier.has_value() ? earlier->second : NextKit();
@@ -162,10 +162,15 @@ class Rotation {
     }
     if (why_ == Renewal::kStolen) opened.config.trusted_signers.clear();
     for (const auto& [name, keepers] : keepers_) {
+      if (left_out_.contains(name)) continue;
       const absl::Status begun =
           BeginCluster(opened.ContextOf(context_.env, name, context_.messages));
       if (begun.ok()) continue;
-      return WithExit(ExitOf(begun), base::Annotate(begun, "cluster " + name));
+      RETURN_IF_ERROR(
+          LeaveOut(name, WithExit(ExitOf(begun), base::Annotate(begun, "cluster " + name))));
+    }
+    for (config::Cluster& cluster : opened.config.clusters) {
+      if (left_out_.contains(cluster.name)) cluster.unusable = left_out_.at(cluster.name);
     }
     if (why_ == Renewal::kStolen && old_.signing.has_value()) RETURN_IF_ERROR(RetireOldKit());
     return opened;
@@ -176,12 +181,24 @@ class Rotation {
   std::string Folder() const { return FolderOfKit(context_.kit); }
   bool HasNewCluster() const { return config_.clusters.size() > context_.config.clusters.size(); }
 
-  absl::StatusOr<bool> IsFinished(const OpenedKit& next, const config::Kit& kit) const {
+  // After a theft, one cluster must not keep the others on their keys. Returns `why` if the keepers
+  // do not fit the kit, or if none of those that were given would be left.
+  absl::Status LeaveOut(const std::string& name, absl::Status why) {
+    if (why_ != Renewal::kStolen || (!keepers_.at(name).empty() && ExitOf(why) != kUnreachable))
+      return why;
+    for (const std::string& one : GroupOf(name)) left_out_.try_emplace(one, base::Message(why));
+    const auto goes_on = [&](const auto& one) {
+      return !one.second.empty() && !left_out_.contains(one.first);
+    };
+    return std::ranges::any_of(keepers_, goes_on) ? absl::OkStatus() : why;
+  }
+
+  // False while the stores of a cluster do not tell.
+  bool IsFinished(const OpenedKit& next, const config::Kit& kit) const {
     for (const auto& [name, keepers] : keepers_) {
-      ASSIGN_OR_RETURN(
-          Authority authority,
-          Authority::Begin(next.ContextOf(context_.env, name, context_.messages), kit));
-      if (authority.is_new() || !authority.record().revoking.empty()) return false;
+      auto authority = Authority::Begin(next.ContextOf(context_.env, name, context_.messages), kit);
+      if (!authority.ok() || authority->is_new() || !authority->record().revoking.empty())
+        return false;
     }
     return true;
   }
@@ -191,6 +208,13 @@ class Rotation {
     for (const auto& [name, former] : former_) {
       config::KitCluster& cluster = ClusterOfKit(name, &kit);
       cluster.stores = former.stores;
+    }
+    for (const auto& [name, why] : left_out_) {
+      config::KitCluster& cluster = ClusterOfKit(name, &kit);
+      if (cluster.stores.empty())
+        cluster.stores = PortableStores(config_, *config_.FindCluster(name));
+    }
+    for (config::KitCluster& cluster : kit.clusters) {
       if (why_ == Renewal::kStolen) cluster.signers.clear();
     }
     if (!NeedsNewKit()) return kit;
@@ -251,8 +275,8 @@ class Rotation {
                                       &record);
   }
 
-  // Clusters that share a keeper share its identity.
-  const vault::Identity& NewIdentityFor(const std::string& name) {
+  // The clusters that share a keeper with this one, directly or not.
+  std::set<std::string> GroupOf(const std::string& name) const {
     std::set<std::string> group = {name};
     for (size_t before = 0; before != group.size();) {
       before = group.size();
@@ -262,8 +286,13 @@ class Rotation {
         }
       }
     }
+    return group;
+  }
+
+  // Clusters that share a keeper share its identity.
+  const vault::Identity& NewIdentityFor(const std::string& name) {
     return new_identities_
-        .try_emplace(*group.begin(), vault::Identity::Generate(context_.env.random))
+        .try_emplace(*GroupOf(name).begin(), vault::Identity::Generate(context_.env.random))
         .first->second;
   }
 
@@ -311,6 +340,7 @@ class Rotation {
   // So that nobody sets up a keeper with it by mistake. It does not stop a thief.
   absl::Status RetireOldKit() const {
     for (const auto& [name, keepers] : keepers_) {
+      if (left_out_.contains(name)) continue;
       ASSIGN_OR_RETURN(
           Authority authority,
           Authority::Begin(ContextFor(context_, config_, *config_.FindCluster(name)), old_));
@@ -326,7 +356,8 @@ class Rotation {
   std::map<std::string, Keepers> keepers_;  // by each cluster that is covered
   config::Config config_;                   // with the old kit, and the keepers' stores
   std::map<std::string, FormerKeys> former_;
-  config::Kit kit_;  // from here on
+  std::map<std::string, std::string> left_out_;  // why, by cluster
+  config::Kit kit_;                              // from here on
   std::map<std::string, vault::Identity> new_identities_;
 };
 
@@ -338,6 +369,12 @@ absl::StatusOr<OpenedKit> BeginRotation(const Context& context, Renewal why,
   ASSIGN_OR_RETURN(config::Kit kit, ReadKit(context.env.files, context.kit));
   ASSIGN_OR_RETURN(auto keepers, KeepersByCluster(clusters));
   return Rotation(context, why, std::move(kit), std::move(keepers)).Begin();
+}
+
+absl::Status KeepsStolenKeys(const std::string& cluster, const absl::Status& why) {
+  return Failure(ExitOf(why), fmt::format("cluster {} keeps its keys: {}. Keep the old kit for it, "
+                                          "and repeat this command once that is fixed",
+                                          cluster, base::Message(why)));
 }
 
 absl::Status FinishRotation(const Context& context) {

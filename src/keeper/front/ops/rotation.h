@@ -26,9 +26,13 @@ struct ClusterKeepers {
 
 // `context` is that of any cluster of the kit. Clusters that share a keeper with one of `clusters`
 // are covered too. It continues a rotation that is unfinished. A new kit is written before anything
-// else, beside the old one, where a repeated command finds it.
+// else, beside the old one, where a repeated command finds it. After a theft it goes on without
+// clusters whose stores fail: the result has them as `unusable`.
 absl::StatusOr<OpenedKit> BeginRotation(const Context& context, Renewal why,
                                         const std::vector<ClusterKeepers>& clusters);
+
+// The error with which a command ends that has left a cluster out after a theft.
+absl::Status KeepsStolenKeys(const std::string& cluster, const absl::Status& why);
 
 // For each cluster, with a context of that result. After a theft it lists what the old keys have
 // signed meanwhile, for the last time. It does nothing where no rotation has begun.

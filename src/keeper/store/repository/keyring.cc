@@ -177,7 +177,8 @@ void ReadFileKeys(KitFolders& folders, const std::vector<vault::Identity>& ident
   if (identities.empty()) return;
   for (const Keyring& keyring : ReadKeyrings(folders, kFileKeysPrefix, nullptr)) {
     for (const vault::Identity& holder : identities) {
-      // Anybody can store one that does not open. A backup that needs it says that a key is missing.
+      // Anybody can store one that does not open. A backup that needs it says that a key is
+      // missing.
       const absl::StatusOr<vault::Secret> bytes = UnsealKeyring(keyring, {holder});
       if (!bytes.ok()) continue;
       const auto keys = vault::DecodeFileKeys(bytes->view());
