@@ -243,6 +243,21 @@ def test_a_kit_follows_stores_that_were_swapped_all_at_once(site):
     assert site.value("trade", "--kit", site.kit) == "newest"
 
 
+def test_a_former_store_that_refuses_to_name_its_successor_is_tried_until_it_does(site):
+    site.add_cluster("trade").back_up("trade", "stale")
+    config, records = site.keepers["trade"][0], site.folder / "store/trade=setup/stores"
+    shutil.rmtree(records)
+    records.touch()  # root may write to a read-only folder
+    (site.folder / "swapped").mkdir()
+    config.write_text(config.read_text().replace(f'{site.folder}/store"', f'{site.folder}/swapped"'))
+    for _ in range(2):
+        assert "a kit reads stale backups" in site.run("backup", "--config", config).err
+    records.unlink()
+    site.back_up("trade", "newest")
+    assert site.value("trade", "--kit", site.kit) == "newest"
+    assert "stale" not in site.run("backup", "--config", config).err
+
+
 def test_a_wrong_kit_or_a_store_in_use_changes_nothing(site):
     site.add_cluster("trade").back_up("trade", "1")
     other = site.run("init", "--endpoints", site.members["trade"].url, "--name", "trade", "--store", "taken", "--dir", "other", "-o", "json").json

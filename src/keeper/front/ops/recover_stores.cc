@@ -17,6 +17,7 @@
 #include "catalog/coverage.h"
 #include "catalog/timetable.h"
 #include "catalog/windows.h"
+#include "config/kit.h"
 #include "events/segment.h"
 #include "mvcc/key_value.h"
 #include "ops/import.h"
@@ -87,6 +88,41 @@ absl::Status PassAlarmForSurvivor(const catalog::Inventory& inventory, PointRequ
   }
   request->timeline = alarm->suspects.front()->timeline.Name();
   plan->warnings.push_back(fmt::format("this accepts an alarm: {}; {}", why, way_back));
+  return absl::OkStatus();
+}
+
+std::set<std::string> LocationsOfStores(const std::optional<config::Config>& config,
+                                        const std::string& name) {
+  std::set<std::string> locations;
+  const config::Cluster* const cluster = config.has_value() ? config->FindCluster(name) : nullptr;
+  if (cluster == nullptr) return locations;
+  for (const std::string& store : cluster->stores)
+    locations.insert(config::PortableLocation(*config->FindStore(store)).location);
+  return locations;
+}
+
+// A store that was read-only when its keepers left cannot name its successor. But a keeper bundles
+// each change of its configuration, so a host with other stores than its bundle shows has left.
+absl::Status CheckStoresAreInUse(const Context& context, const recover::Known& known,
+                                 const recover::Plan& plan) {
+  const std::string& name = context.cluster.name;
+  const std::set<std::string> read = LocationsOfStores(context.config, name);
+  for (const recover::Member& member : plan.members) {
+    const recover::Bundle* const bundle = recover::BundleFor(known, member.seat);
+    if (bundle == nullptr || bundle->setup.member.name != member.seat.name) continue;
+    const auto then =
+        LocationsOfStores(recover::KeeperConfigOf(bundle->files, bundle->setup), name);
+    const auto now = LocationsOfStores(recover::KeeperConfigOf(member.files, member.setup), name);
+    const auto is_known = [&](const std::string& one) {
+      return then.contains(one) || read.contains(one);
+    };
+    if (then.empty() || now.empty() || std::ranges::any_of(now, is_known)) continue;
+    return Failure(
+        kUnreachable,
+        fmt::format("the keeper of {} has moved to {}, which may have newer backups: give "
+                    "--store for it, or --to latest to do without them",
+                    member.seat.name, *now.begin()));
+  }
   return absl::OkStatus();
 }
 
@@ -264,6 +300,7 @@ absl::Status RecoveryPoint::Choose(PointRequest request, recover::Plan* plan) {
                    "the stores have logs of a signer that is not trusted, which may be newer: add "
                    "its --trusted-signer unless it was stolen, or --to latest to do without them");
   }
+  if (journal.to.empty()) RETURN_IF_ERROR(CheckStoresAreInUse(context_, seen_.known, *plan));
   if (!journal.point.empty()) {
     request.at = journal.point;
     request.timeline = journal.timeline;

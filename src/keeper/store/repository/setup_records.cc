@@ -18,6 +18,7 @@
 #include "ledger/log_reader.h"
 #include "ledger/store_id.h"
 #include "repository/keys_in_force.h"
+#include "repository/kit_record.h"
 #include "repository/store_setup.h"
 
 namespace repository {
@@ -201,7 +202,39 @@ absl::StatusOr<config::Retention> UnrecordedRetention(const Repository& loaded) 
   return config::DefaultRetention(config::NamedPolicy("production").value_or(config::Policy()));
 }
 
-// The stores that this keeper has left all at once could not name their successors in time.
+struct FormerStore {
+  config::StoreLocation where;  // with its credentials
+  config::Store store;
+  bool untold = false;  // it was left earlier, and refused the record of its successors
+};
+
+std::vector<FormerStore> ParseFormerStores(std::string_view lines) {
+  std::vector<FormerStore> former;
+  while (const std::optional<std::string_view> line = ledger::TakeLine(&lines)) {
+    config::StoreLocation where;
+    bool untold = false;
+    const absl::Status read = ledger::ReadJsonLine(*line, [&](ledger::Fields& in) {
+      where = {in.Text("location"), in.Texts("options")};
+      untold = in.Flag("untold", false);
+    });
+    const auto store = config::StoreAt(where.location, where.options, {});
+    if (read.ok() && store.ok()) former.push_back({where, *store, untold});
+  }
+  return former;
+}
+
+// `store move` has then told that store itself.
+bool KitHasMovedFrom(const Repository& backups, const config::StoreLocation& where) {
+  const auto kit = vault::VerifyingKey::Parse(backups.config().kit_signer);
+  if (!kit.ok()) return false;
+  KitFolders folders(backups);
+  const std::optional<KitRecord> record = ReadKitRecord(folders, *kit).value_or(std::nullopt);
+  return record.has_value() &&
+         (record->moving_from == where || std::ranges::count(record->former_stores, where) > 0);
+}
+
+// The stores that this keeper has left all at once could not name their successors in time. Each is
+// tried until it does.
 absl::Status TellFormerStores(const Repository& backups,
                               absl::FunctionRef<absl::Status(stores::Store&)> tell) {
   const Environment env = backups.env();
@@ -225,22 +258,16 @@ absl::Status TellFormerStores(const Repository& backups,
   const std::string before = base::ReadFile(env.files, path).value_or("");
   if (before == now) return absl::OkStatus();
 
-  std::vector<config::Store> former;
-  std::string_view lines = before;
-  while (const std::optional<std::string_view> line = ledger::TakeLine(&lines)) {
-    config::StoreLocation where;
-    const absl::Status read = ledger::ReadJsonLine(*line, [&](ledger::Fields& in) {
-      where = {in.Text("location"), in.Texts("options")};
-    });
-    const auto store = config::StoreAt(where.location, where.options, {});
-    if (read.ok() && store.ok()) former.push_back(*store);
-  }
-  const auto stays = [&](const config::Store& store) {
-    return std::ranges::count(current, config::PortableLocation(store)) > 0;
+  const std::vector<FormerStore> former = ParseFormerStores(before);
+  const auto stays = [&](const FormerStore& one) {
+    return std::ranges::count(current, config::PortableLocation(one.store)) > 0;
   };
-  if (std::ranges::any_of(former, stays)) former.clear();
+  const bool one_stays = std::ranges::any_of(
+      former, [&](const FormerStore& one) { return !one.untold && stays(one); });
   absl::Status first;
-  for (const config::Store& store : former) {
+  for (const FormerStore& one : former) {
+    const config::Store& store = one.store;
+    if (stays(one) || (one_stays && !one.untold)) continue;
     if (store.type == config::Store::Type::kFile && !base::Exists(env.files, store.path)) continue;
     const auto opened = OpenStore(env, store, {});
     absl::Status told = opened.status();
@@ -248,11 +275,18 @@ absl::Status TellFormerStores(const Repository& backups,
       told = ledger::ReadStoreId(**opened, backups.cluster().name, backups.Deadlines()()).status();
     if (absl::IsNotFound(told)) continue;  // it has nothing that a kit could read
     if (told.ok()) told = tell(**opened);
+    if (told.ok() || KitHasMovedFrom(backups, config::PortableLocation(store))) continue;
+    now +=
+        ledger::JsonLine(
+            {{"location", one.where.location}, {"options", one.where.options}, {"untold", true}}) +
+        "\n";
     first.Update(base::Annotate(
-        told, fmt::format("the former store {} does not name its successor, so edit the kit",
-                          config::PortableLocation(store).location)));
+        told,
+        fmt::format("the former store {} does not name its successor, so a kit reads stale "
+                    "backups there. Let this keeper write to it, or edit the kit and delete {}",
+                    one.where.location, path)));
   }
-  first.Update(base::WriteFileAtomically(env.files, path, now, 0600));
+  if (before != now) first.Update(base::WriteFileAtomically(env.files, path, now, 0600));
   return first;
 }
 
