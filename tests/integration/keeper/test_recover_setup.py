@@ -11,7 +11,7 @@ import pytest
 from engram_testing import free_port, wait_for
 from fake_s3 import SECRET_KEY, FakeS3
 from harness.ssh_hosts import KEEPER, MANIFESTS, Host, Plane
-from rig import UNSAFE
+from rig import UNREACHABLE, UNSAFE
 from test_recover import check_whole, hold, move
 from test_recover_evidence import backed_up, edit
 from test_recover_works import ENCRYPTION, add_api_server
@@ -163,6 +163,25 @@ def test_a_rehearsal_leaves_the_stores_and_the_clusters_hosts_alone(plane: Plane
     assert "holds a rehearsal" in plane.refusal(UNSAFE, flag, "--to", 2)
     assert stored(plane) == before and not spare.path(KEEPER).exists() and not spare.path(f"{MANIFESTS}/engram-keeper.yaml").exists()
     assert not spare.path("/var/lib/engram-keeper").exists()
+
+
+def test_no_timeline_ends_while_this_machine_reaches_the_old_cluster(plane: Plane) -> None:
+    """No daemon runs, and the spare host does not reach production's peer URL."""
+    (production,) = backed_up(plane.create(names=("m1",), listen_peer_urls=f"https://127.77.0.1:{free_port()}")).members
+    flag = move(plane, production)
+    assert "reaches the old cluster" in plane.refusal(UNSAFE, flag, "--timeout=30s")
+    assert not list(plane.folder.glob("store/prod=ended/*")) and len(list(plane.folder.glob("store/prod/*-*"))) == 1
+    production.stop()
+    assert plane.recover(flag)["passed"]
+
+
+def test_a_store_that_the_keepers_have_left_is_not_restored_in_silence(plane: Plane) -> None:
+    (host,) = backed_up(plane.create(names=("m1",))).members
+    edit(host, CONFIG, "/mnt/backups", "/mnt/newer")
+    hold(host)
+    host.sh(f"rm -r {host.data_dir}/member")
+    assert "has moved to /mnt/newer" in plane.refusal(UNREACHABLE)
+    assert "Restore point: revision 2 " in plane.run("--to", "latest").stdout
 
 
 @pytest.mark.slow

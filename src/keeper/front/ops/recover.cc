@@ -18,6 +18,7 @@
 #include "ops/command_target.h"
 #include "ops/recover_keys.h"
 #include "ops/recover_stores.h"
+#include "ops/survey.h"
 #include "provision/archives.h"
 #include "provision/keeper_steps.h"
 #include "recover/checks.h"
@@ -232,9 +233,35 @@ class RecoveryRun {
             "keeper was started: stop it, or wipe these hosts and add --rehearsal",
             text::TimeText(confirmed)));
       }
-      if (is_last) return absl::OkStatus();
+      if (is_last) return CheckOldMembersAreSilent(*old);
       std::this_thread::sleep_for(std::min(kAskStoresEvery, end - clock_.Monotonic()));
     }
+  }
+
+  // Without a daemon the stores hear nothing, but this machine may reach what the new hosts do not.
+  absl::Status CheckOldMembersAreSilent(const catalog::Timeline& old) const {
+    config::Cluster asked = context_.cluster;
+    for (const catalog::Member& member : seen_.known.members) {
+      if (context_.cluster.endpoints.empty() && !member.client_urls.empty())
+        asked.endpoints.push_back(member.client_urls.front());
+    }
+    const recover::Member& first = result_.plan.members.front();
+    for (const auto file :
+         {&config::Tls::ca_file, &config::Tls::cert_file, &config::Tls::key_file}) {
+      const std::string pem = engine::ContentOf(first.files, first.setup.tls.*file);
+      if (pem.empty() || !(asked.tls.*file).empty()) continue;
+      asked.tls.*file = base::JoinPath(fleet_.options().scratch_dir,
+                                       fmt::format("old-{:x}.pem", context_.env.random.Next()));
+      RETURN_IF_ERROR(base::WriteFileAtomically(context_.env.files, asked.tls.*file, pem, 0600));
+    }
+    Messages unheard;
+    const std::optional<capture::HistoryMark> live =
+        LiveMembers({context_.env, context_.config, asked, unheard}).cluster;
+    if (!live.has_value() || !live->quorum || live->cluster_id != old.cluster_id)
+      return absl::OkStatus();
+    return absl::AlreadyExistsError(
+        "this machine reaches the old cluster, which has a quorum (split-brain risk), so no new "
+        "keeper was started: stop it, or wipe these hosts and add --rehearsal");
   }
 
   // Each keeper is told, since each may have a store of its own.
