@@ -3,13 +3,16 @@ import itertools
 import json
 import shutil
 import signal
+import time
 
 import pytest
 from engram_testing import wait_for
+from generated_history import Fleet
 from harness.ssh_hosts import KEEPER, PKI
+from harness.store_relay import StoreRelay
 from rig import KEY
-from test_protect import CHANGES, POD, UNREACHABLE, UNSAFE, USAGE, daemons, grow, new_plane, operator, set_up_of  # noqa: F401
-from test_recover import check_whole, move
+from test_protect import CHANGES, POD, UNREACHABLE, UNSAFE, USAGE, daemons, grow, new_plane, operator, set_up_of, set_up_with_the_last_release  # noqa: F401
+from test_recover import check_whole, hold, move
 
 # ruff: noqa: F811
 
@@ -317,3 +320,63 @@ def test_the_first_kit_recovers_a_cluster_after_a_rotation_and_a_move(new_plane,
     timeline = json.loads(operator.ok("list", f"--kit={operator.kit}", "-o", "json"))[0]["timeline"]
     assert value(operator, "prod", "/first-day", first_day, f"--kit={operator.kit}", f"--timeline={timeline}") == "x"
     assert new.sh(f"{ON_HOST} get /first-day --at {first_day} --timeline {timeline}") == "x\n"
+
+
+@pytest.mark.slow
+def test_a_rewrapped_set_up_of_the_last_release_goes_through_a_rotation_a_move_and_a_theft(new_plane, operator):
+    plane = new_plane(("m1", "m2"))
+    first, second = plane.members
+    first_day, shell = set_up_with_the_last_release(plane, operator)
+    added = first.sh(f"{shell}; engram-keeper keys generate --identity /root/added").split()[-1]
+    first.sh(f"{shell}; sed -i '/^  identity_file:/i\\    - {added}' {KEEPER}/keeper.yaml; engram-keeper keys rewrap --yes")
+    assert any("-w" in name for name in backups_in(operator, "fleet/"))
+
+    operator.protect(plane)
+    (operator.kit,) = operator.folder.glob("recovery-kit-*")
+    operator.ok(*job(operator, plane, "keys", "rotate", "--yes"))
+    operator.ok(*job(operator, plane, *move_words(operator), "--yes"))
+    check_protected(operator, plane)
+    assert value(operator, "prod", "/first-day", first_day, f"--kit={operator.kit}") == "x"
+
+    kit = f"--kit={json.loads(operator.ok(*job(operator, plane, 'keys', 'rotate', '--stolen', '--yes', '-o', 'json')))['recovery_kit']}"
+    check_protected(operator, plane, "prod", kit)
+    operator.ok("verify", "--all", "--deep", kit)
+    assert value(operator, "prod", "/first-day", first_day, kit) == second.sh(f"{ON_HOST} get /first-day --at {first_day}").strip() == "x"
+
+
+@pytest.mark.slow
+def test_a_month_of_backups_gets_new_keys_and_none_is_rewritten(new_plane, operator, cleanup, tmp_path):
+    """The month is another keeper's, whose cluster is then restored on the host. The bucket is 100 ms away."""
+    plane = new_plane(("m1",))
+    (host,) = plane.members
+    with Fleet(tmp_path / "month", ["prod"]) as month:
+        month.generate(days=30, steps=720, changes_per_step=10, snapshots=60)
+        month.stop()
+    hold(host)
+    host.sh(f"rm -r {host.data_dir}/member")
+    month.ok("restore", "--to=latest", f"--data-dir={host.path(host.data_dir)}", "--name=m1", f"--initial-cluster=m1={host.peer_url}",
+             f"--initial-advertise-peer-urls={host.peer_url}")
+    host.sh("mv /etc/kubernetes/manifests.stopped/etcd.yaml /etc/kubernetes/manifests")
+    plane.put("/restored")
+
+    store = month.store()
+    operator.kit.touch(0o600)
+    operator.kit.write_text(f"# BEGIN ENGRAM RECOVERY KIT\n# cluster: prod\n# store: {store}\n# signer: {month.signer}\n"
+                            f"{month.recovery.read_text().splitlines()[-1]}\n# END ENGRAM RECOVERY KIT\n")
+    upgraded = json.loads(operator.ok("keys", "upgrade", f"--kit={operator.kit}", f"--keeper={month.config}", "--yes", "-o", "json"))["recovery_kit"]
+    relay = StoreRelay(int(operator.bucket.url.rpartition(":")[2]))
+    cleanup.callback(relay.close)
+    operator.stores[1] = f"--store-option=endpoint={relay.url}"
+    operator.kit = json.loads(operator.ok("store", "move", "s3://backups/fleet", f"--to-option=endpoint={relay.url}", f"--kit={upgraded}",
+                                          f"--keeper={month.config}", "--yes", "-o", "json"))["recovery_kit"]
+    operator.protect(plane, f"--kit={operator.kit}")
+
+    relay.latency, stored, began = 0.1, len(relay.exchanges), time.monotonic()
+    backups = {key for key in operator.bucket.objects() if "/fulls/" in key or "/archive/" in key}
+    operator.ok(*job(operator, plane, "keys", "rotate", "--yes"))
+    requests = relay.exchanges[stored:]
+    print(f"{len(backups)} objects; `keys rotate` took {time.monotonic() - began:.0f} s and {len(requests)} requests")
+    assert not backups & {one.target.removeprefix("/backups/") for one in requests if one.method == "PUT"}
+    relay.latency = 0
+    oldest = json.loads(operator.ok("list", f"--kit={operator.kit}", "-o", "json"))[0]
+    assert host.sh(f"{ON_HOST} export --at {oldest['name']} --prefix /registry/namespaces/")

@@ -303,10 +303,9 @@ def test_a_folder_that_only_the_nodes_reach_covers_a_new_node_a_reset_one_and_a_
     assert "another recovery kit" in wrong.refusal(KEY, plane, stores=stores)
 
 
-@pytest.mark.slow
-def test_a_set_up_of_the_last_release_is_adopted(new_plane, operator):
+def set_up_with_the_last_release(plane, operator):
+    """Gives the operator its kit. Returns the revision of /first-day, and what a script needs to run that release."""
     earlier = Path(release_program("7bbe8a13", "engram-keeper")).resolve()
-    plane = new_plane(("m1", "m2"))
     shell = f"export PATH=/usr/local/bin:$PATH AWS_ACCESS_KEY_ID=earlier AWS_SECRET_ACCESS_KEY={fake_s3.SECRET_KEY}"
     command = f"engram-keeper init {' '.join(operator.stores)} --name prod --policy critical --static-pod"
     for host in plane.members:
@@ -320,6 +319,13 @@ def test_a_set_up_of_the_last_release_is_adopted(new_plane, operator):
     shutil.move(plane.members[0].path(f"{KEEPER}/recovery-kit"), operator.kit)
     first_day = plane.put("/first-day")
     plane.members[0].sh(f"{shell}; engram-keeper backup")
+    return first_day, shell
+
+
+@pytest.mark.slow
+def test_a_set_up_of_the_last_release_is_adopted(new_plane, operator):
+    plane = new_plane(("m1", "m2"))
+    first_day, _ = set_up_with_the_last_release(plane, operator)
     assert "/engram-host" not in plane.members[0].path(POD).read_text()
 
     words, killed = operator.words(plane, "--yes"), []
