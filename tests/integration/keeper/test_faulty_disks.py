@@ -49,13 +49,22 @@ def test_an_idle_cluster_is_not_protected_while_a_store_hangs(new_keeper: NewKee
     hang.touch()
     wait_for("the risk", lambda: keeper.metric("protected") == 0, seconds=150)
 
-    # What the list of limits advises.
-    stores = keeper.stores
-    keeper.configure(stores=stores[1:])
     assert keeper.restore("latest", "restored")[1]["revision"] == 2
 
     hang.unlink()
     wait_for("protection", lambda: keeper.metric("protected") == 1, seconds=150)
+
+
+def test_a_daemon_that_starts_while_a_folder_hangs_backs_up_to_the_other(new_keeper: NewKeeper, member: Any, tmp_path: Path) -> None:
+    keeper, hang = new_keeper([member], stores=2), tmp_path / "hang"
+    preload(keeper, ENGRAM_HUNG_FOLDER=keeper.store(0), ENGRAM_HUNG_WHILE=hang)
+    hang.touch()
+    keeper.start(wait=False)
+    wait_for("a snapshot in the other store", lambda: keeper.objects(1, "fulls"), seconds=120)
+    wait_for("the reason", lambda: "does not respond: check its mount" in keeper.log())
+    assert not keeper.objects(0)
+    hang.unlink()
+    wait_for("the snapshot in both", lambda: keeper.objects(0, "fulls"))
 
 
 def test_the_daemon_replaces_a_copy_that_cannot_be_read(new_keeper: NewKeeper, member: Any) -> None:

@@ -5,9 +5,11 @@
 #include "base/log.h"
 #include "base/status.h"
 #include "catalog/inventory.h"
+#include "stores/abandoning.h"
 #include "stores/aws_sources.h"
 #include "stores/decorators.h"
 #include "stores/file_store.h"
+#include "stores/mount_point.h"
 
 namespace repository {
 namespace {
@@ -44,12 +46,17 @@ absl::StatusOr<std::unique_ptr<stores::Store>> OpenPlain(Environment env,
                                                          const config::Store& store,
                                                          const std::vector<std::string>& apart) {
   if (store.type == config::Store::Type::kS3) return OpenBucket(env, store);
-  return stores::FileStore::Open(
-      env.files, env.clock, env.random,
-      {.root = store.path,
-       .apart_from = apart,
-       .mount_point = store.mount_point,
-       .state_dir = apart.empty() || !store.mount_point.empty() ? "" : apart.front()});
+  const stores::FileStoreOptions options{.root = store.path,
+                                         .apart_from = apart,
+                                         .mount_point = store.mount_point,
+                                         .state_dir = apart.empty() ? "" : apart.front()};
+  const auto open = [env, options]() -> absl::StatusOr<std::unique_ptr<stores::Store>> {
+    ASSIGN_OR_RETURN(std::unique_ptr<stores::Store> folder,
+                     stores::FileStore::Open(env.files, env.clock, env.random, options));
+    if (!stores::IsOnShare(options.root)) return folder;
+    return stores::Abandoning(std::move(folder), options.root, env.clock);
+  };
+  return stores::OpenUnlessHung(store.path, env.clock, open);
 }
 
 // "<cluster>/<timeline>/...".

@@ -1,5 +1,6 @@
 // Every store and decorator that needs nothing from outside, against the one suite.
 #include "base/random.h"
+#include "stores/abandoning.h"
 #include "stores/conformance_for_test.h"
 #include "stores/decorators.h"
 #include "stores/file_store.h"
@@ -74,6 +75,7 @@ class Decorated final : public Holder {
   Decorated() {
     store_ = std::make_unique<Sweeping>(std::make_unique<MemoryStore>(clock_), clock_,
                                         [](const auto& swept) { EXPECT_OK(swept); });
+    store_ = Abandoning(std::move(store_), "/store", clock_);
     store_ = std::make_unique<BandwidthLimited>(std::move(store_), 10'000'000, clock_, sleeper_);
   }
 };
