@@ -78,6 +78,30 @@ def test_a_store_on_the_members_disk_of_a_distribution_is_no_protection(new_rig,
     assert "on the member's disk" in r.keeper.fails(rig.UNPROVEN, "status", "--check").out
 
 
+@pytest.mark.parametrize(("host", "on_it"), [("127.0.0.1", True), ("localhost", True), ("192.0.2.1", False)])
+def test_a_store_on_the_disk_of_a_packaged_member_is_no_protection(new_rig, host, on_it):
+    r = new_rig("engram", segment=0)
+    r.keeper.ok("backup")
+    r.keeper.configure(endpoints=[f"http://{host}:2379"])
+    (r.folder / "lib/etcd/member").mkdir(parents=True)
+    script = f"ip link set lo up; mount --bind {r.folder}/lib /var/lib; {rig.KEEPER} --config {r.keeper.config} status"
+    rig.tool("ip")
+    status = subprocess.run(["unshare", "--mount", "--net", "bash", "-ec", script], capture_output=True, text=True, check=True)
+    assert ("on the member's disk" in status.stdout) == on_it
+
+
+def test_a_pod_that_mounts_only_the_store_takes_no_empty_mount_point_for_it(shell):
+    output = shell("""mkdir home; mount -t tmpfs none home; mkdir -p home/disk/etcd; mount -t tmpfs none home/disk
+                      init --store $PWD/home/disk/etcd; keeper backup
+                      export -f keeper
+                      # The folder above the store is then on the container's own file system.
+                      in_pod() { unshare --mount bash -ec 'mount --bind home/disk/etcd real; mount -t tmpfs none home; mkdir -p home/disk/etcd
+                                                           mount --bind real home/disk/etcd; keeper backup --timeout 2s'; }
+                      in_pod; umount home/disk; in_pod && exit 1; test -z "$(ls -A home/disk/etcd)"
+                      mount -t tmpfs none home/disk; mkdir home/disk/etcd; in_pod  # a new disk""")
+    assert "the disk of /home/disk/etcd is not mounted" in output
+
+
 def test_a_disk_of_fstab_that_was_never_mounted_takes_no_backups(shell):
     output = shell("""mkdir mounted/etcd; init --store $PWD/mounted/etcd; rm -rf mounted/etcd/{*,.incoming}
                       echo "LABEL=backups $PWD/mounted/ ext4 nofail 0 2" > fstab; mount --bind fstab /etc/fstab
@@ -106,6 +130,19 @@ def test_on_a_share_the_unit_runs_as_the_user_that_made_the_folders(shell):
                       setpriv --reuid=4711 --inh-caps=+dac_override --ambient-caps=+dac_override touch mounted/etcd/x && exit 1
                       cat etc/systemd/system/engram-keeper.service.d/*""")
     assert "\nUser=root\n" in output
+
+
+@pytest.mark.slow
+def test_a_daemon_stops_although_its_share_hangs(shell):
+    needs_fuse()
+    shell(f"""bindfs -f real mounted & share=$!
+              until mountpoint -q mounted; do sleep 0.1; done
+              mkdir other; init --store $PWD/mounted/etcd --store $PWD/other/etcd --listen 127.0.0.1:{rig.free_port()}
+              {rig.KEEPER} --config etc/engram-keeper/keeper.yaml run & daemon=$!
+              until test -d other/etcd/*/*/*/fulls; do sleep 0.2; done; keeper backup
+              kill -STOP $share
+              keeper restore --snapshot-file restored.db
+              kill $daemon; wait $daemon; kill -CONT $share""")
 
 
 def test_check_refuses_a_folder_that_cannot_publish_a_file(shell):

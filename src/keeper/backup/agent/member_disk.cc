@@ -1,6 +1,8 @@
 #include "agent/member_disk.h"
 
 #include <fmt/format.h>
+#include <netdb.h>
+#include <sys/socket.h>
 #include <sys/sysmacros.h>
 
 #include <algorithm>
@@ -14,8 +16,11 @@
 #include "agent/daemon_files.h"
 #include "agent/mounts.h"
 #include "base/log.h"
+#include "base/urls.h"
 #include "bundle/needs.h"
+#include "net/sockets.h"
 #include "repository/repository.h"
+#include "repository/store_setup.h"
 
 namespace agent {
 namespace {
@@ -58,6 +63,20 @@ std::set<std::string> DisksOf(base::Files& files, const std::string& path) {
   return disks;
 }
 
+// Only an address of this host can be bound.
+bool IsDefaultEndpointOfThisHost(const std::string& endpoint) {
+  const absl::StatusOr<base::Url> url = base::ParseUrl(endpoint);
+  if (!url.ok() || url->port != "2379") return false;
+  if (url->host == "localhost" || url->host == repository::HostName()) return true;
+  const addrinfo hints{.ai_flags = AI_NUMERICHOST, .ai_socktype = SOCK_DGRAM};
+  addrinfo* address = nullptr;
+  if (::getaddrinfo(url->host.c_str(), nullptr, &hints, &address) != 0) return false;
+  const net::Fd socket(::socket(address->ai_family, SOCK_DGRAM | SOCK_CLOEXEC, 0));
+  const bool own = ::bind(socket.get(), address->ai_addr, address->ai_addrlen) == 0;
+  ::freeaddrinfo(address);
+  return own;
+}
+
 // Empty if it is not known.
 std::string DataDirOfMember(const config::Cluster& cluster) {
   if (std::string dir = bundle::MemberDataDir(cluster.bundle.paths); !dir.empty()) return dir;
@@ -70,6 +89,13 @@ std::string DataDirOfMember(const config::Cluster& cluster) {
   if (const auto kubespray = above("/etc/ssl/etcd/ssl")) return *kubespray + "/var/lib/etcd";
   if (const auto kubeadm = above("/etc/kubernetes/pki/etcd"))
     return bundle::MemberDataDir({*kubeadm + "/etc/kubernetes"});
+  if (std::ranges::none_of(cluster.endpoints, IsDefaultEndpointOfThisHost)) return "";
+  // As the packages of Engram and of etcd have it.
+  for (const char* usual : {"/var/lib/engram", "/var/lib/etcd"}) {
+    std::error_code error;  // only its owner may look inside
+    if (std::filesystem::exists(usual, error) && !std::filesystem::is_empty(usual, error))
+      return usual;
+  }
   return "";
 }
 
@@ -84,7 +110,11 @@ bool StoresAreOnMemberDisk(repository::Environment env, const config::Config& co
     folders.insert(store.path);
   }
   const std::string data_dir = DataDirOfMember(cluster);
-  if (data_dir.empty()) return false;
+  const auto hangs = [&](const std::string& name) {
+    return absl::IsDeadlineExceeded(
+        repository::OpenStore(env, *config.FindStore(name), {}).status());
+  };
+  if (data_dir.empty() || std::ranges::any_of(cluster.stores, hangs)) return false;
 
   const std::set<std::string> saved = LoadOnMemberDisk(env, config.state_dir, cluster.name);
   const std::set<std::string> of_member = DisksOf(env.files, data_dir);

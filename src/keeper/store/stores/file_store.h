@@ -26,8 +26,8 @@ struct FileStoreOptions {
   // Describe warns when the store is on the same file system as one of these.
   std::vector<std::string> apart_from;
   std::string mount_point;  // unless empty, every call fails while nothing is mounted there
-  // Without a mount point: where it notes that the root was on a file system of its own. From then
-  // on every call fails while the root is on none, and lacks a store's id. May be empty.
+  // Where it notes that the root was on a file system of its own. From then on every call fails
+  // while the root lies beneath that, and lacks a store's id. May be empty.
   std::string state_dir;
 };
 

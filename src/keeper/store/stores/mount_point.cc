@@ -1,15 +1,19 @@
 #include "stores/mount_point.h"
 
 #include <fcntl.h>
+#include <fmt/format.h>
 #include <linux/magic.h>
 #include <sys/stat.h>
 #include <sys/vfs.h>
 
 #include <algorithm>
+#include <climits>
 #include <cstdint>
+#include <filesystem>
 #include <fstream>
 #include <optional>
 #include <sstream>
+#include <system_error>
 
 #include "base/sha256.h"
 #include "base/status.h"
@@ -38,6 +42,12 @@ absl::StatusOr<bool> SharesFileSystem(base::Files& files, const std::string& pat
   return false;
 }
 
+// As fstab and mountinfo write them.
+std::string WithBlanks(std::string path) {
+  for (size_t at = 0; (at = path.find("\\040", at)) != std::string::npos;) path.replace(at, 4, " ");
+  return path;
+}
+
 struct MountOfPath {
   uint64_t id = 0;
   bool is_root = false;
@@ -53,6 +63,22 @@ std::optional<MountOfPath> MountOf(const std::string& path) {
   return MountOfPath{info.stx_mnt_id, (info.stx_attributes & STATX_ATTR_MOUNT_ROOT) != 0};
 }
 
+struct MountedFolder {
+  std::string source;  // within its file system
+  std::string target;
+};
+
+std::optional<MountedFolder> FolderOf(const MountOfPath& mount) {
+  std::ifstream mounts("/proc/self/mountinfo");
+  for (std::string line; std::getline(mounts, line);) {
+    uint64_t id = 0;
+    std::string parent, device, source, target;
+    std::istringstream(line) >> id >> parent >> device >> source >> target;
+    if (id == mount.id) return MountedFolder{WithBlanks(source), WithBlanks(target)};
+  }
+  return std::nullopt;
+}
+
 // Whether another folder of the surrounding file system is mounted there. A unit or a pod binds a
 // folder onto its own path, which is not that.
 bool IsBindMount(base::Files& files, const std::string& point) {
@@ -61,14 +87,28 @@ bool IsBindMount(base::Files& files, const std::string& point) {
       !SharesFileSystem(files, point, {base::DirName(point)}).value_or(false)) {
     return false;
   }
-  std::ifstream mounts("/proc/self/mountinfo");
-  for (std::string line; std::getline(mounts, line);) {
-    uint64_t id = 0;
-    std::string parent, device, source, target;
-    std::istringstream(line) >> id >> parent >> device >> source >> target;
-    if (id == mount->id) return !source.ends_with(target) && !target.ends_with(source);
+  const std::optional<MountedFolder> folder = FolderOf(*mount);
+  return folder.has_value() && !folder->source.ends_with(folder->target) &&
+         !folder->target.ends_with(folder->source);
+}
+
+// How many of the last folders of `path` have those names within their file system too. That is the
+// same for a pod and its host, and grows once the path leads beneath its disk.
+std::optional<int> DepthOnDisk(const std::string& path) {
+  std::error_code error;
+  const std::filesystem::path real = std::filesystem::canonical(path, error);
+  const std::optional<MountOfPath> mount = error ? std::nullopt : MountOf(real);
+  const std::optional<MountedFolder> folder = mount.has_value() ? FolderOf(*mount) : std::nullopt;
+  if (!folder.has_value()) return std::nullopt;
+  std::filesystem::path outer = real;
+  int depth = 0;
+  for (; outer != folder->target && outer.has_filename(); outer = outer.parent_path()) ++depth;
+  for (std::filesystem::path inner = folder->source;
+       inner.has_filename() && inner.filename() == outer.filename(); ++depth) {
+    inner = inner.parent_path();
+    outer = outer.parent_path();
   }
-  return false;
+  return depth;
 }
 
 // It does not name the mount point, which a pod and its host see in different places.
@@ -84,8 +124,7 @@ std::string MountPointInFstab(base::Files& files, const std::string& path) {
   for (std::string line; std::getline(lines, line);) {
     std::string source, point, type, options;
     std::istringstream(line) >> source >> point >> type >> options;
-    for (size_t at = 0; (at = point.find("\\040", at)) != std::string::npos;)
-      point.replace(at, 4, " ");
+    point = WithBlanks(point);
     while (point.ends_with('/')) point.pop_back();
     const bool by_hand = ("," + options + ",").find(",noauto,") != std::string::npos &&
                          options.find("x-systemd.automount") == std::string::npos;
@@ -138,24 +177,28 @@ absl::Status NoteIfMounted(base::Files& files, const std::string& path,
   const std::string note = MountNotePath(path, state_dir);
   if (base::Exists(files, note)) return absl::OkStatus();
   ASSIGN_OR_RETURN(const std::string point, MountPointOf(files, path, state_dir));
-  return point.empty() ? absl::OkStatus()
-                       : base::WriteFileAtomically(files, note, path + "\n", 0600);
+  if (point.empty()) return absl::OkStatus();
+  return base::WriteFileAtomically(
+      files, note, fmt::format("{} {}\n", DepthOnDisk(path).value_or(INT_MAX), path), 0600);
 }
 
 absl::Status CheckStillMounted(base::Files& files, const std::string& path,
                                const std::string& state_dir) {
-  if (state_dir.empty()) return absl::OkStatus();
+  if (state_dir.empty() || HoldsAStore(files, path)) return absl::OkStatus();
   const std::string note = MountNotePath(path, state_dir);
   if (!base::Exists(files, note)) {
     const std::string expected = MountPointInFstab(files, path);
     const absl::Status mounted = CheckMounted(files, path, expected, {});
-    if (!absl::IsFailedPrecondition(mounted) || HoldsAStore(files, path)) return absl::OkStatus();
+    if (!absl::IsFailedPrecondition(mounted)) return absl::OkStatus();
     return base::MakeStatus(absl::StatusCode::kFailedPrecondition,
                             "the disk of {} is not mounted: mount {}, or take it out of /etc/fstab",
                             path, expected);
   }
   ASSIGN_OR_RETURN(const std::string point, MountPointOf(files, path, state_dir));
-  if (!point.empty() || HoldsAStore(files, path)) return absl::OkStatus();
+  // A pod that mounts only the store cannot see what it is mounted on.
+  int noted_depth = 0;
+  std::istringstream(base::ReadFile(files, note).value_or("")) >> noted_depth;
+  if (!point.empty() && DepthOnDisk(path).value_or(0) <= noted_depth) return absl::OkStatus();
   return base::MakeStatus(absl::StatusCode::kFailedPrecondition,
                           "the disk of {} is not mounted: mount it, or remove {} to begin anew on "
                           "this host's own disk",

@@ -20,8 +20,8 @@ absl::StatusOr<std::string> MountPointOf(base::Files& files, const std::string& 
 absl::Status CheckMounted(base::Files& files, const std::string& path,
                           const std::string& mount_point, std::vector<std::string> local);
 
-// For a store whose mount point nobody has named. Both do nothing if `state_dir` is empty.
-// Notes there that `path` is on a file system of its own, if it is.
+// For where the mount point is not named or cannot be seen. Both do nothing if `state_dir` is
+// empty. Notes there that `path` is on a file system of its own, if it is.
 absl::Status NoteIfMounted(base::Files& files, const std::string& path,
                            const std::string& state_dir);
 // FailedPrecondition if that was noted and has ended, or /etc/fstab has a disk for it that is not
