@@ -122,6 +122,21 @@ def test_after_the_real_cluster_has_returned(new_rig, then_restored):
     node.await_bundled()
 
 
+def test_after_the_real_cluster_has_returned_without_a_daemon(new_rig):
+    r = new_rig("engram", segment=0)
+    node = Node(r)
+    r.keeper.stop()
+    r.member.kill()
+    wiped = r.on(r.folder / "empty", port=r.member.client_port, token="other")
+    r.keeper.fails(rig.UNPROVEN, "backup")
+    node.set_image("new")
+    r.keeper.ok("bundle", "take")
+    wiped.kill()
+    r.member.start()
+    r.keeper.ok("backup")
+    assert extracted(r.keeper, node.manifest.name) == [node.manifest.read_text()]
+
+
 @pytest.mark.slow
 def test_a_manifest_that_is_moved_away_for_a_restore_stays_bundled(new_rig, tmp_path):
     node = Node(new_rig("engram"))

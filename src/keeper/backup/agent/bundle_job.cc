@@ -116,8 +116,6 @@ bool BundleJob::FilesHaveNews() {
       std::min(base::ThreadCpuTime() - cpu_before, clock.Monotonic() - began);
   look_at_ = began + std::max(kLookAtFilesEvery, kLookAtFilesFactor * cost);
 
-  const std::shared_ptr<ActiveTimeline> timeline = tracker_.current();
-  const std::set<std::string> outlived = timeline->outlived();
   const base::MutexLock lock(mutex_);
   if (!setup.ok() || !last_.has_value()) return false;  // the scheduled bundle reports it
   catalog::Object next;
@@ -131,13 +129,8 @@ bool BundleJob::FilesHaveNews() {
   // A deletion alone is no news: it may be the mistake that the last bundle has to undo.
   const bool changed =
       !std::ranges::includes(last_setup_, *setup) || catalog::HasShrunk(*last_, next);
-  // Bundles of an outlived timeline rank behind older ones. A later timeline does not know which
-  // were outlived, so it gets a bundle unless files would be lost.
-  const bool may_rank_behind = last_->timeline != timeline->id() &&
-                               (outlived.contains(last_->timeline.Name()) || *setup == last_setup_);
-  const bool outdated = changed || may_rank_behind;
-  if (outdated && !settled) look_at_ = began + kLookAtFilesEvery;
-  return outdated && settled;
+  if (changed && !settled) look_at_ = began + kLookAtFilesEvery;
+  return changed && settled;
 }
 
 absl::StatusOr<BundleResult> BundleJob::Take() {
@@ -164,7 +157,8 @@ absl::StatusOr<BundleResult> BundleJob::TakeLocked() {
   object.writer = writers_.writer_id();
   object.keeper_version = ENGRAM_VERSION;
   object.first_seen = object.last_seen = {now, now};
-  object.name = writers_.NewName(writer, "bundles/" + base::CompactUtc(now), ".tar.zst");
+  object.name = writers_.NewName(writer, "bundles/" + base::CompactUtc(now), ".tar.zst",
+                                 writers_.NextBundleNumber());
 
   const std::string path = writer.depot->NewPath(object.name);
   std::string tar;

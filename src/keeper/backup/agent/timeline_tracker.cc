@@ -9,7 +9,6 @@
 #include "base/status.h"
 #include "capture/quorum.h"
 #include "catalog/breaks.h"
-#include "catalog/bundles.h"
 #include "catalog/histories.h"
 #include "catalog/timetable.h"
 #include "catalog/windows.h"
@@ -22,16 +21,6 @@ namespace {
 
 // A keeper that remembers this cluster goes by that when the stores take longer.
 constexpr base::Duration kStoresPatience = std::chrono::seconds(10);
-
-uint64_t HighestBundleNumber(const catalog::Inventory& stored, const ledger::Place& place) {
-  uint64_t highest = 0;
-  for (const catalog::Object& object : stored.objects) {
-    if (object.kind != catalog::Kind::kBundle || object.timeline != place.timeline) continue;
-    if (*object.writer == place.writer)
-      highest = std::max(highest, catalog::NumberOfBundle(object));
-  }
-  return highest;
-}
 
 // A copy of the cluster has outlived `own`, and then fallen silent. Its timeline would stay the
 // current one, and `latest` would be its data.
@@ -264,9 +253,8 @@ void TimelineTracker::Observe(const catalog::Inventory& stored) {
   }
   was_backed_up_ =
       std::ranges::count(stored.objects, catalog::Kind::kFull, &catalog::Object::kind) > 0;
+  writers_.OnStored(stored);
   if (timeline == nullptr) return;
-  TimelineWriter& writer = *timeline->writer();
-  writer.stored_bundle_number = HighestBundleNumber(stored, writer.log->place());
   timeline->Outlive(catalog::OutlivedBy(stored, timeline->id()), /*recorded=*/true);
   timeline->OnStoredMarks(MarksOfSnapshots(stored, timeline->id()));
   if (const catalog::Object* newest = catalog::NewestSnapshot(stored, timeline->id())) {

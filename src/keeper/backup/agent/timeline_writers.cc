@@ -7,7 +7,6 @@
 
 #include "base/check.h"
 #include "base/status.h"
-#include "catalog/bundles.h"
 #include "repository/guard_names.h"
 #include "repository/notes.h"
 #include "repository/reserving_files.h"
@@ -96,8 +95,8 @@ absl::StatusOr<std::shared_ptr<TimelineWriter>> TimelineWriters::Of(
                                .spool_bytes_max = context_.config.spool_bytes_max,
                                .keep_free_bytes = repository::KubeletShareOfDisk(context_.Dir()),
                                .threads = env.threads};
-  ASSIGN_OR_RETURN(writer->spooled_bundle_number,
-                   HighestBundleNumberIn(env.files, options.spool_dir));
+  ASSIGN_OR_RETURN(const uint64_t spooled, HighestBundleNumberIn(env.files, options.spool_dir));
+  bundle_number_ = std::max(bundle_number_, spooled);
   ASSIGN_OR_RETURN(writer->depot, depot::Depot::Open(env.files, env.clock, options,
                                                      std::move(stores), *writer->log));
   writers_[timeline] = writer;
@@ -128,18 +127,32 @@ void TimelineWriters::StepUploads() {
 }
 
 std::string TimelineWriters::NewName(TimelineWriter& writer, std::string_view stem,
-                                     std::string_view ending) {
+                                     std::string_view ending, uint64_t number_min) {
   const uint64_t records = writer.log->last_seq();
   const std::string folder = writer.log->place().Folder();
   const base::MutexLock lock(mutex_);
   // The log grows only once a store has the object before this one.
   uint64_t& number = last_numbers_[folder + std::string(ending)];
-  number = std::max(
-      {number + 1, records, writer.spooled_bundle_number + 1, writer.stored_bundle_number + 1});
+  number = std::max({number + 1, records, number_min});
   for (;; ++number) {
     std::string name = fmt::format("{}/{}-{}{}{}", folder, stem, number, ending,
                                    context_.keys.seal.recipients.empty() ? "" : ".age");
     if (!base::Exists(context_.env.files, writer.depot->NewPath(name))) return name;
+  }
+}
+
+uint64_t TimelineWriters::NextBundleNumber() {
+  const int64_t seconds = context_.env.clock.Wall() / std::chrono::seconds(1);
+  const base::MutexLock lock(mutex_);
+  bundle_number_ = std::max(bundle_number_ + 1, static_cast<uint64_t>(seconds));
+  return bundle_number_;
+}
+
+void TimelineWriters::OnStored(const catalog::Inventory& stored) {
+  const base::MutexLock lock(mutex_);
+  for (const catalog::Object& object : stored.objects) {
+    if (object.kind == catalog::Kind::kBundle && *object.writer == writer_id_)
+      bundle_number_ = std::max(bundle_number_, catalog::NumberOfBundle(object));
   }
 }
 

@@ -1,7 +1,6 @@
 // This keeper's way into the stores: a log and a spool for each timeline. Thread-safe; blocking.
 #pragma once
 
-#include <atomic>
 #include <cstdint>
 #include <map>
 #include <memory>
@@ -14,6 +13,7 @@
 #include "absl/status/statusor.h"
 #include "agent/context.h"
 #include "base/mutex.h"
+#include "catalog/bundles.h"
 #include "depot/depot.h"
 #include "ledger/log.h"
 
@@ -22,10 +22,6 @@ namespace agent {
 struct TimelineWriter {
   std::unique_ptr<ledger::LogWriter> log;
   std::unique_ptr<depot::Depot> depot;  // uses the log
-  // The highest numbers among its bundles, since an earlier process may have counted beyond the
-  // log's length: in the spool when it was opened, and in the stores at their last reading.
-  uint64_t spooled_bundle_number = 0;
-  std::atomic<uint64_t> stored_bundle_number{0};
 };
 
 class TimelineWriters {
@@ -53,7 +49,12 @@ class TimelineWriters {
 
   // "<folder>/<stem>-<number><ending>" for a new object in the writer's place. Never the name of an
   // earlier one, although `stem` tells the time only to the second.
-  std::string NewName(TimelineWriter& writer, std::string_view stem, std::string_view ending);
+  std::string NewName(TimelineWriter& writer, std::string_view stem, std::string_view ending,
+                      uint64_t number_min = 0);
+  // Above those of this keeper's bundles of all timelines in the spool and, as far as they were
+  // shown to OnStored, in the stores. The clock vouches for the rest.
+  uint64_t NextBundleNumber();
+  void OnStored(const catalog::Inventory& stored);
 
   // Waits until an object is in every store of the configuration.
   absl::Status WaitStored(const std::string& name, base::Duration timeout);
@@ -69,6 +70,7 @@ class TimelineWriters {
   std::map<catalog::Timeline, std::shared_ptr<TimelineWriter>> writers_ ABSL_GUARDED_BY(mutex_);
   // By folder and ending.
   std::map<std::string, uint64_t, std::less<>> last_numbers_ ABSL_GUARDED_BY(mutex_);
+  uint64_t bundle_number_ ABSL_GUARDED_BY(mutex_) = catalog::kBundleNumberMin;
   base::Mutex start_mutex_;  // held while a log is started; taken before mutex_
 };
 

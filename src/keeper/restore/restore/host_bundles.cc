@@ -13,6 +13,17 @@
 #include "text/escape.h"
 
 namespace restore {
+namespace {
+
+// Whether a control plane of the same host name has had another keeper since. That is this host
+// with a later state directory, or a namesake.
+bool MayHaveSucceeded(const catalog::Object& first, const catalog::Object& last) {
+  return !first.programs->empty() && !first.programs->contains(std::string(catalog::kNoProgram)) &&
+         *first.writer != *last.writer && *first.host == *last.host &&
+         first.last_seen.to > last.last_seen.to;
+}
+
+}  // namespace
 
 std::vector<catalog::HostBundles> HostsNewestFirst(const catalog::Inventory& inventory) {
   std::vector<catalog::HostBundles> hosts = catalog::BundlesByHost(inventory);
@@ -37,7 +48,11 @@ absl::StatusOr<PickedBundle> PickBundle(const catalog::Inventory& inventory, con
   std::vector<const catalog::HostBundles*> named;
   for (const catalog::HostBundles& group : groups) {
     const auto ours = [&](const catalog::Object* bundle) { return *bundle->writer == host.writer; };
-    if (std::ranges::any_of(group.all, ours)) return pick(group, true);
+    const auto succeeds = [&](const catalog::HostBundles& other) {
+      return MayHaveSucceeded(*other.all.front(), *group.all.back());
+    };
+    if (std::ranges::any_of(group.all, ours) && std::ranges::none_of(groups, succeeds))
+      return pick(group, true);
     if (SameHost(*group.all.back()->host, host.name)) named.push_back(&group);
   }
   // Beside a state directory that wrote none, a namesake may be another keeper on this host.

@@ -23,9 +23,10 @@ struct PickedBundle {
   bool own = false;           // false: the only candidate, but not known to be this host's
 };
 
-// The newest whole bundle that decrypts the newest snapshot: of this host's writer; else of the one
-// writer with this host's name; else of the only host that there is. NotFound: there are no
-// bundles. FailedPrecondition lists the candidates when there are several.
+// The newest whole bundle that decrypts the newest snapshot: of this host's writer, unless a later
+// one may have taken its place; else of the one writer with this host's name; else of the only host
+// that there is. NotFound: there are no bundles. FailedPrecondition lists the candidates when there
+// are several.
 absl::StatusOr<PickedBundle> PickBundle(const catalog::Inventory& inventory, const ThisHost& host);
 
 // catalog::BundlesByHost; the host with the newest bundle comes first.

@@ -97,6 +97,7 @@ TEST(PickBundle, NeverTakesAnotherHostsUnasked) {
     bundle.kind = catalog::Kind::kBundle;
     bundle.writer = writer;
     bundle.host = host;
+    bundle.plain_sha256 = writer;
   };
   add("wa", "a", 1);
   EXPECT_FALSE(PickBundle(inventory, {"wb", "b"})->own);
@@ -106,6 +107,14 @@ TEST(PickBundle, NeverTakesAnotherHostsUnasked) {
   EXPECT_EQ(PickBundle(inventory, {"", "a"})->object->name, "2");
   EXPECT_THAT(PickBundle(inventory, {"", "c"}),
               base::StatusIs(absl::StatusCode::kFailedPrecondition, testing::HasSubstr("host b")));
+
+  add("later", "a", 4);
+  EXPECT_EQ(PickBundle(inventory, {"wa", "a"})->object->name, "2") << "it has no control plane";
+  inventory.objects.back().programs = {"etcd"};
+  EXPECT_EQ(PickBundle(inventory, {"later", "a"})->object->name, "4");
+  EXPECT_THAT(
+      PickBundle(inventory, {"wa", "a"}),
+      base::StatusIs(absl::StatusCode::kFailedPrecondition, testing::HasSubstr("--point 4")));
 }
 
 // The disk fails at each change in turn, and then loses what was not synced.

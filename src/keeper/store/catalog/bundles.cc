@@ -35,9 +35,11 @@ std::string LossText(const Object& bundle, const Object& before) {
 // Whether a new writer is an earlier one with a new state directory, as each run of a CronJob is.
 bool TakesPlaceOf(const Object& first, const HostBundles& earlier) {
   const Object& last = *earlier.all.back();
+  const bool lost_program =
+      !first.programs->contains(std::string(kNoProgram)) && !LostPrograms(first, last).empty();
   return !first.host->empty() && *first.host == *last.host &&
          DateOfBundle(last) <= DateOfBundle(first) &&
-         (first.plain_sha256 == last.plain_sha256 || !first.strain.empty() ||
+         (first.plain_sha256 == last.plain_sha256 || !first.strain.empty() || lost_program ||
           !earlier.Whole(&last));
 }
 
@@ -106,9 +108,11 @@ std::vector<HostBundles> BundlesByHost(const Inventory& inventory) {
     by_writer[*object.writer].all.push_back(&object);
   }
   const auto order = [&](const Object* bundle) {
-    const auto timeline = std::ranges::find(inventory.timelines, bundle->timeline);
-    return std::tuple(timeline - inventory.timelines.begin(), NumberOfBundle(*bundle),
-                      DateOfBundle(*bundle));
+    const uint64_t number = NumberOfBundle(*bundle);
+    const auto timeline = number >= kBundleNumberMin
+                              ? inventory.timelines.end()
+                              : std::ranges::find(inventory.timelines, bundle->timeline);
+    return std::tuple(timeline - inventory.timelines.begin(), number, DateOfBundle(*bundle));
   };
   std::vector<HostBundles> writers;
   for (auto& [id, writer] : by_writer) {

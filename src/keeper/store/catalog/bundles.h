@@ -26,9 +26,10 @@ using KeyNames = std::set<std::string>;
 // Those of `needed` that the bundle is not known to decrypt.
 KeyNames KeysNotIn(const Object& bundle, KeyNames needed);
 
-// The <n> of "<utc>-<n>.tar.zst". It orders a writer's bundles of one timeline, whatever the clock
-// shows.
+// The <n> of "<utc>-<n>.tar.zst". It orders a writer's bundles, whatever the clock shows.
 uint64_t NumberOfBundle(const Object& bundle);
+// Lower numbers are those of releases up to 0.3, which count anew on each timeline.
+inline constexpr uint64_t kBundleNumberMin = 1'000'000'000;
 
 // The usable bundles of one host: those of one writer, and of the writers that took its place.
 struct HostBundles {
