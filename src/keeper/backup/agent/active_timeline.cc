@@ -283,12 +283,20 @@ void ActiveTimeline::OnSubmitted(std::string name) {
 }
 
 bool ActiveTimeline::OnWatched(const capture::ArchivePosition& position, catalog::Time at) {
-  writer_->depot->SetWatched({.revision = position.revision, .at = at});
   const base::MutexLock lock(mutex_);
+  watched_.revision = position.revision;
+  watched_.at = at;
+  TellWatchedLocked();
   state_.watched_at = at;
   if (position.revision == state_.archive.revision) return false;
   state_.archive = position;
   return true;
+}
+
+void ActiveTimeline::TellWatchedLocked() {
+  if (watched_.revision == 0) return;
+  writer_->depot->SetWatched(watched_);
+  if (std::exchange(rights_await_head_, false)) head_wanted_ = true;
 }
 
 void ActiveTimeline::OnCovered(catalog::Time at) {
@@ -323,10 +331,21 @@ void ActiveTimeline::RequestSnapshot(std::string why) {
 
 void ActiveTimeline::OnRights(uint64_t rights) {
   const base::MutexLock lock(mutex_);
-  if (!state_.last_full.has_value() || rights <= std::max(rights_, state_.last_full->rights))
-    return;
-  rights_ = rights;
-  triggers_.Want("users or roles changed");
+  rights_seen_at_ = clock_.Monotonic();
+  if (state_.last_full.has_value() && rights > std::max(rights_, state_.last_full->rights)) {
+    rights_ = rights;
+    triggers_.Want("users or roles changed");
+  }
+  if (std::exchange(watched_.rights, rights) != rights) {
+    watched_.rights_since = clock_.Wall();
+    rights_await_head_ = state_.last_full.has_value() && rights > state_.last_full->rights;
+  }
+  TellWatchedLocked();
+}
+
+base::Duration ActiveTimeline::rights_seen_at() const {
+  const base::MutexLock lock(mutex_);
+  return rights_seen_at_;
 }
 
 ActiveTimeline::SnapshotNeed ActiveTimeline::NeedForSnapshot() const {

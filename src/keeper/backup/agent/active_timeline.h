@@ -79,7 +79,7 @@ class ActiveTimeline {
   int64_t newest_digested() const;
   void OnRevision(const capture::WholeRevision& revision, uint64_t member_id);
   // Whether the log should reach the stores now: since the last call, writes began after a quiet
-  // time, or a witness was recorded.
+  // time, users or roles changed, or a witness was recorded.
   bool TakeHeadWanted();
   // A segment or a snapshot went into the spool.
   void OnSubmitted(std::string name);
@@ -93,7 +93,10 @@ class ActiveTimeline {
   // --- snapshots ---
 
   void RequestSnapshot(std::string why);
+  // catalog::Object::rights of the cluster. A change goes into the log's head, and calls for a
+  // snapshot.
   void OnRights(uint64_t rights);
+  base::Duration rights_seen_at() const;  // by the steady clock
   enum class SnapshotNeed { kNone, kScheduled, kRequired };
   SnapshotNeed NeedForSnapshot() const;
   // Whether nothing casts doubt on the backups, so that another keeper's snapshot would do.
@@ -120,6 +123,7 @@ class ActiveTimeline {
       ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
   void CoverLocked(catalog::Time at, StoredCoverage& coverage)
       ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
+  void TellWatchedLocked() ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
   void SetAlarmLocked(std::optional<OpenAlarm> alarm) ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
   void SettleCoverageLocked() ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
 
@@ -142,6 +146,9 @@ class ActiveTimeline {
   std::set<int64_t> stored_ends_ ABSL_GUARDED_BY(mutex_);
   // By the steady clock: when the next snapshot may be taken for `incomplete_until`.
   base::Duration completes_from_ ABSL_GUARDED_BY(mutex_) = base::Duration(0);
+  ledger::Watched watched_ ABSL_GUARDED_BY(mutex_);
+  base::Duration rights_seen_at_ ABSL_GUARDED_BY(mutex_) = base::Duration::min();
+  bool rights_await_head_ ABSL_GUARDED_BY(mutex_) = false;
   // The last ones that were seen. Each calls for one snapshot at most.
   uint64_t rights_ ABSL_GUARDED_BY(mutex_) = 0;
   std::set<std::string> storage_versions_ ABSL_GUARDED_BY(mutex_);

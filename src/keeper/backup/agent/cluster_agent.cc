@@ -9,6 +9,7 @@
 #include "agent/heartbeat_job.h"
 #include "agent/new_keys.h"
 #include "agent/retention_job.h"
+#include "agent/rights_job.h"
 #include "agent/rollup_job.h"
 #include "agent/snapshot_job.h"
 #include "agent/verify_job.h"
@@ -130,6 +131,7 @@ class ClusterAgent::Impl {
     if (context.cluster.policy.archive()) {
       scheduler.Add(
           {.step = [this] { return archive.Step(); }, .on_stop = [this] { archive.Finish(); }});
+      scheduler.Add(RightsJob(context, tracker));
     }
     if (context.cluster.policy.segment_every < config::StandbyInterval(context.cluster.policy)) {
       scheduler.Add({.step = [this] { return sharing.Step(*tracker.current()); }});

@@ -26,9 +26,7 @@ constexpr std::string_view kSealedName = "full.sealed";
 constexpr base::Duration kSnapshotRetryAfter = std::chrono::seconds(10);
 // Doubled each time, up to half the interval of snapshots.
 constexpr base::Duration kNoRoomPause = std::chrono::minutes(1);
-// AuthStatus costs the cluster a raft entry.
 constexpr base::Duration kPollClusterEvery = std::chrono::seconds(10);
-constexpr base::Duration kAuthTimeout = std::chrono::seconds(2);
 constexpr char kNoQuorumError[] = "the cluster has no quorum";
 
 // Whether a snapshot's source belongs to the cluster as it was seen before and after the download.
@@ -108,7 +106,8 @@ base::Duration SnapshotJob::Step() {
   const base::MutexLock taking(taking_mutex_, std::adopt_lock);
   tracker_.EndIfForked(TimelineTracker::Doubts::kLasting);
   if (clock.Monotonic() >= poll_at_ && !IsDue(*tracker_.current())) {
-    PollCluster();
+    // It may find a reason to take one early. The archive and the verdict report a failure.
+    tracker_.Check().IgnoreError();
     poll_at_ = clock.Monotonic() + kPollClusterEvery;
   }
   if (const auto timeline = tracker_.current(); !IsDue(*timeline)) {
@@ -132,22 +131,6 @@ bool SnapshotJob::IsDue(ActiveTimeline& timeline) {
   const Need need = timeline.NeedForSnapshot();
   return need == Need::kRequired ||
          (need == Need::kScheduled && !sharing_.SnapshotIsCovered(timeline));
-}
-
-// Looks for reasons to take one early. Users and roles are not in the archive: only a snapshot
-// records a change of them.
-void SnapshotJob::PollCluster() {
-  // A cluster that does not respond is reported by the archive and by the verdict.
-  if (!tracker_.Check().ok() || !context_.cluster.policy.archive()) return;
-  const absl::StatusOr<uint64_t> rights = tracker_.cluster().Rights(kAuthTimeout);
-  if (rights.ok()) {
-    auth_failure_logged_ = false;
-    tracker_.current()->OnRights(*rights);
-  } else if (!capture::IsUnreachable(rights.status()) &&
-             !std::exchange(auth_failure_logged_, true)) {
-    LOG_WARN("changes of users and roles are backed up by scheduled snapshots only",
-             {"cluster", context_.cluster.name}, {"error", rights.status()});
-  }
 }
 
 absl::StatusOr<BackupResult> SnapshotJob::Take(const SnapshotProgress& progress) {

@@ -59,7 +59,6 @@ class SnapshotJob {
     base::Duration until{0};  // by the steady clock
   };
   bool IsDue(ActiveTimeline& timeline);
-  void PollCluster();
   uint64_t RoomBytes() const;
   absl::StatusOr<BackupResult> TakeIfThereIsRoom(const Request& request);
   absl::StatusOr<BackupResult> TakeLocked(const Request& request);
@@ -90,7 +89,6 @@ class SnapshotJob {
   // Of the thread that calls Step(); by the steady clock.
   base::Duration retry_at_{0};
   base::Duration poll_at_{0};
-  bool auth_failure_logged_ = false;
 
   base::Mutex taking_mutex_;  // held while one is taken; before the tracker's
   SourceThrottle throttle_;

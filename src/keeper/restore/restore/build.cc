@@ -67,12 +67,13 @@ class Builder {
     built_.storage_version = *materials.base.storage_version;
     built_.unproven = check == Check::kNone;
     total_bytes_ = materials.base.plain_bytes;
+    uint64_t rights = materials.rights;
     for (const catalog::Object& segment : materials.segments) {
       built_.segments += std::max(1U, segment.segments);
       total_bytes_ += segment.plain_bytes;
-      if (materials.base.rights != 0 && segment.rights > materials.base.rights)
-        built_.rights_changed = true;
+      rights = std::max(rights, segment.rights);
     }
+    built_.rights_changed = materials.base.rights != 0 && rights > materials.base.rights;
   }
 
   absl::StatusOr<BuiltDb> Run() {
@@ -359,6 +360,7 @@ void LeaveOut(absl::FunctionRef<bool(const catalog::Object&)> is_unusable,
 Materials MaterialsLike(const Materials& wanted, const catalog::Inventory& inventory,
                         catalog::RestorePoint point) {
   point.expected = wanted.expected;
+  point.rights = wanted.rights;
   Materials other = MaterialsOf(inventory, point);
   other.lease_ttl_default_seconds = wanted.lease_ttl_default_seconds;
   return other;
@@ -480,7 +482,10 @@ absl::StatusOr<BuiltDb> BuildFromAny(base::Files& files, base::Clock& clock,
 }  // namespace
 
 Materials MaterialsOf(const catalog::Inventory& inventory, const catalog::RestorePoint& point) {
-  Materials materials{.base = *point.base, .revision = point.revision, .expected = point.expected};
+  Materials materials{.base = *point.base,
+                      .revision = point.revision,
+                      .expected = point.expected,
+                      .rights = point.rights};
   for (const catalog::Piece& piece : point.segments) {
     materials.segments.push_back(*piece.segment);
     if (piece.last < std::min(piece.segment->last_revision, point.revision))

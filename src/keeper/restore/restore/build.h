@@ -29,6 +29,7 @@ struct Materials {
   int64_t revision = 0;                    // the moment wanted
   int64_t lease_ttl_default_seconds = 60;  // of leases whose TTL could not be asked for
   catalog::Expected expected;
+  uint64_t rights = 0;  // as in catalog::RestorePoint
   // By name, the last revision taken of segments that go on with another history.
   std::map<std::string, int64_t> cut_at;
   std::vector<catalog::Object> joins;  // what the db is compared with if it has no digest: joins.h

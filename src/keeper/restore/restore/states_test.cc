@@ -189,5 +189,20 @@ TEST_F(HistoriesTest, ARestoreAsksIfUsersOrRolesHadChanged) {
   EXPECT_OK(Restore(Planned(2), {.data_dir = "/out", .unproven = true}));
 }
 
+TEST_F(HistoriesTest, ARestoreAsksAlsoIfNoKeyWasWrittenAfterUsersOrRolesChanged) {
+  inventory_.objects[0].rights = Add(1, "ab", 0).rights = 4;
+  const catalog::Time changed = std::chrono::hours(1'000'000);
+  inventory_.rights[kTimeline] = {bounds_.revision + 2, 5, changed};
+  EXPECT_OK(Restore(Planned(1), {.data_dir = "/before"}));
+  EXPECT_THAT(Restore(Planned(2), {.data_dir = "/out"}).status().ToString(),
+              HasSubstr("users or roles changed"));
+  const auto as_of = [&](catalog::Time time) {
+    return std::get<catalog::RestorePoint>(
+        catalog::Find(inventory_, bounds_.revision + 2, kTimeline, time).value());
+  };
+  EXPECT_TRUE(IsUnproven(Restore(as_of(changed), {.data_dir = "/out"}).status()));
+  EXPECT_OK(Restore(as_of(changed - base::Duration(1)), {.data_dir = "/out"}));
+}
+
 }  // namespace
 }  // namespace restore

@@ -268,6 +268,13 @@ struct Witness {
   std::vector<uint64_t> states;  // of that one, and of each that follows
 };
 
+// Object::rights as a keeper last saw them, also where no segment or snapshot has followed.
+struct RightsSeen {
+  int64_t revision = 0;  // that it had archived
+  uint64_t rights = 0;
+  Time since{0};  // when it first saw them
+};
+
 struct Inventory {
   std::string cluster;
   std::deque<Object> objects;  // in the order of their logs, writer by writer
@@ -286,6 +293,7 @@ struct Inventory {
   std::map<Timeline, Start> starts;
   // By run. `state` and `state_before` of the objects include what they say.
   std::map<uint64_t, Witness> witnesses;
+  std::map<Timeline, RightsSeen> rights;
 
   // 0: no witness has it.
   uint64_t Witnessed(uint64_t run, int64_t revision) const {

@@ -116,6 +116,24 @@ const Object* BaseOf(const View& view, int64_t revision) {
   return earlier != nullptr ? earlier : any;
 }
 
+// Users and roles change without a revision, so no segment need show it.
+uint64_t RightsAt(const View& view, const RestorePoint& point) {
+  uint64_t rights = 0;
+  const auto consider = [&](const RightsSeen& seen) {
+    if (point.base->last_revision <= seen.revision && seen.revision <= point.revision &&
+        seen.since <= view.as_of.value_or(Time::max())) {
+      rights = std::max(rights, seen.rights);
+    }
+  };
+  for (const Object& o : view.inventory.objects) {
+    if (o.kind == Kind::kFull && o.timeline == view.timeline)
+      consider({o.last_revision, o.rights, SeenOf(o).from});
+  }
+  const auto head = view.inventory.rights.find(view.timeline);
+  if (head != view.inventory.rights.end()) consider(head->second);
+  return rights;
+}
+
 // `revision` lies in a window.
 RestorePoint MakePoint(const View& view, int64_t revision) {
   RestorePoint point{.timeline = view.timeline, .revision = revision, .possibly = revision};
@@ -128,6 +146,7 @@ RestorePoint MakePoint(const View& view, int64_t revision) {
     CHECK(!point.segments.empty() && point.segments.back().last == revision);
   }
   point.seen = view.times.Of(revision);
+  point.rights = RightsAt(view, point);
   point.revisions_after = view.times.newest_revision() - revision;
   const std::optional<Time> end = view.times.end();
   if (point.revisions_after > 0 && end && *end > point.seen.to) {

@@ -59,6 +59,8 @@ struct RestorePoint {
   uint64_t bytes_to_fetch = 0;  // as stored; base, segments and refine
 
   Expected expected;
+  // Object::rights that a snapshot or a log head shows for this point; 0: unknown.
+  uint64_t rights = 0;
   // The revision as --to takes it.
   std::string Text() const;
 };

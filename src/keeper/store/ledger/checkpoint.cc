@@ -22,6 +22,11 @@ nlohmann::json TimelineLine(const Catalog& known, const catalog::Timeline& timel
     line["watched_revision"] = seen->second.first;
     line["watched_at"] = base::Rfc3339(seen->second.second);
   }
+  if (const auto seen = inventory.rights.find(timeline); seen != inventory.rights.end()) {
+    line["rights_revision"] = seen->second.revision;
+    line["rights"] = seen->second.rights;
+    line["rights_since"] = base::Rfc3339(seen->second.since);
+  }
   if (const auto up_to = inventory.pruned_up_to.find(timeline);
       up_to != inventory.pruned_up_to.end()) {
     line["pruned_up_to"] = up_to->second;
@@ -50,6 +55,10 @@ void ReadTimelineLine(Fields& in, Catalog* state) {
   state->beginnings[timeline] = ReadBeginning(in);
   if (in.Has("watched_at")) {
     state->inventory.watched[timeline] = {in.Revision("watched_revision"), in.Moment("watched_at")};
+  }
+  if (in.Has("rights")) {
+    state->inventory.rights[timeline] = {in.Revision("rights_revision"), in.Count("rights"),
+                                         in.Moment("rights_since")};
   }
   if (in.Has("pruned_up_to")) state->inventory.pruned_up_to[timeline] = in.Revision("pruned_up_to");
 }

@@ -174,6 +174,10 @@ std::string EncodeHead(const Place& place, const Head& head, const vault::Signin
                {"public_key", key.verifying_key().ToString()},
                {"watched_revision", head.watched.revision},
                {"watched_at", base::Rfc3339(head.watched.at)}};
+  if (head.watched.rights != 0) {
+    line["rights"] = head.watched.rights;
+    line["rights_since"] = base::Rfc3339(head.watched.rights_since);
+  }
   for (const SeqRange& chunk : head.chunks) {
     line["chunks"].push_back(json::array({chunk.first, chunk.last}));
   }
@@ -198,6 +202,8 @@ absl::StatusOr<Head> DecodeHead(const Place& place, std::string_view bytes,
     head.sha256 = in.Text("sha256");
     head.at = in.Moment("at");
     head.watched = {.revision = in.Revision("watched_revision"), .at = in.Moment("watched_at")};
+    head.watched.rights = in.Count("rights", false);
+    if (head.watched.rights != 0) head.watched.rights_since = in.Moment("rights_since");
     for (const auto& [first, last] : in.PairsOfCounts("chunks")) {
       if (first < 1 || last < first) in.Fault("a chunk's records are in no order");
       head.chunks.push_back({.first = first, .last = last});

@@ -4,6 +4,7 @@
 
 #include <algorithm>
 #include <iterator>
+#include <tuple>
 #include <utility>
 #include <variant>
 
@@ -73,7 +74,15 @@ void Gatherer::Take(const Place& place, Record record) {
 }
 
 void Gatherer::Saw(const Place& place, const Watched& watched) {
-  if (watched.revision > 0) builder_.Watched(place.timeline, watched.revision, watched.at);
+  if (watched.revision <= 0) return;
+  builder_.Watched(place.timeline, watched.revision, watched.at);
+  if (watched.rights == 0) return;
+  catalog::RightsSeen& seen = builder_.mutable_inventory().rights[place.timeline];
+  // Of keepers that saw the same, the one that was first.
+  if (std::tie(watched.revision, watched.rights, seen.since) >
+      std::tie(seen.revision, seen.rights, watched.rights_since)) {
+    seen = {watched.revision, watched.rights, watched.rights_since};
+  }
 }
 
 void Gatherer::Announce(const Fact& fact) {

@@ -55,6 +55,8 @@ struct Place {
 struct Watched {
   int64_t revision = 0;
   Time at{0};
+  uint64_t rights = 0;  // as in catalog::RightsSeen
+  Time rights_since{0};
 };
 
 // --- chunks and heads as bytes; pure ---
