@@ -24,6 +24,7 @@
 #include "net/loop.h"
 #include "net/server.h"
 #include "ops/error.h"
+#include "repository/guard_names.h"
 #include "service/audit_job.h"
 #include "service/dead_man_job.h"
 #include "service/deletion_alarm.h"
@@ -63,8 +64,20 @@ absl::StatusOr<net::ListenAddress> ParseListen(const std::string& listen) {
   return net::ListenAddress::Tcp(host, static_cast<uint16_t>(std::stoul(listen.substr(colon + 1))));
 }
 
+// The log and the spool are open from the start. A new process continues as a new writer.
+absl::Status CheckStateIsInPlace(const base::File& lock, const agent::Context& context,
+                                 const catalog::Timeline& timeline) {
+  const std::string spool = base::JoinPath(context.PathOf(repository::kSpoolName), timeline.Name());
+  const bool spool_is_gone =
+      timeline != catalog::Timeline() && absl::IsNotFound(context.env.files.Stat(spool).status());
+  if (lock.IsInPlace().value_or(true) && !spool_is_gone) return absl::OkStatus();
+  return base::MakeStatus(absl::StatusCode::kUnavailable,
+                          "files in {} were removed while the daemon ran: start it again",
+                          context.config.state_dir);
+}
+
 // Returns at a signal, or with the failure after which only a new process can go on.
-absl::Status AwaitEnd(const sigset_t& signals,
+absl::Status AwaitEnd(const sigset_t& signals, const base::File& lock,
                       const std::vector<std::unique_ptr<agent::ClusterAgent>>& agents) {
   constexpr timespec kLookEverySecond = {.tv_sec = 1, .tv_nsec = 0};
   constexpr uint64_t kLooksBetweenTrims = 10;
@@ -76,6 +89,7 @@ absl::Status AwaitEnd(const sigset_t& signals,
     for (const auto& one : agents) {
       const agent::AgentState state = one->report().state;
       RETURN_IF_ERROR(base::Annotate(state.fatal, state.cluster));
+      RETURN_IF_ERROR(CheckStateIsInPlace(lock, one->context(), state.timeline));
     }
     if (looks % kLooksBetweenTrims == 0) base::GiveBackFreeMemory();
   }
@@ -168,7 +182,7 @@ absl::Status Run(repository::Environment env, const config::Config& config, Opti
   std::vector<std::thread> threads;
   threads.reserve(agents.size());
   for (const auto& one : agents) threads.emplace_back([&one] { one->Run(); });
-  absl::Status ended = AwaitEnd(signals, agents);
+  absl::Status ended = AwaitEnd(signals, **lock, agents);
   for (const auto& note : verdict_notes) note();
   stopping = true;
   for (const auto& one : agents) one->Stop();
