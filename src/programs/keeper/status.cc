@@ -130,9 +130,10 @@ int RunStatus(const Invocation& invocation) {
     const absl::StatusOr<ops::StatusResult>& status = statuses[i];
     if (!status.ok()) {
       code = Fail(status.status());
-      rows.push_back({cluster->name, "?", "?", "?", "?", "?", "UNKNOWN: no store can be read"});
-      fleet.push_back({cluster->name, "UNKNOWN: no store can be read", "?", "?", "?"});
-      json.push_back(ops::UnknownStatusJson(cluster->name));
+      const std::string why = code == kKey ? "the keys cannot be used" : "no store can be read";
+      rows.push_back({cluster->name, "?", "?", "?", "?", "?", "UNKNOWN: " + why});
+      fleet.push_back({cluster->name, "UNKNOWN: " + why, "?", "?", "?"});
+      json.push_back(ops::UnknownStatusJson(cluster->name, why));
       continue;
     }
     rows.push_back(StatusRow(*status));

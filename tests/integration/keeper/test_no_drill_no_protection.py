@@ -2,13 +2,14 @@
 import json
 import os
 import shutil
+import subprocess
 from collections.abc import Callable
 from pathlib import Path
 from typing import Any
 
 import pytest
 from engram_testing import wait_for
-from rig import ENGRAM, KEEPER, UNPROVEN, Keeper, Rig
+from rig import ENGRAM, KEEPER, KEY, UNPROVEN, Keeper, Rig
 from test_backup_loss import add_store, shift_clock
 
 NewRig = Callable[..., Rig]
@@ -96,6 +97,28 @@ def test_a_store_whose_newest_snapshot_is_damaged_does_not_count_as_drilled(r: R
     assert "the newest snapshot is damaged" in risks(r.keeper)
 
 
+def test_an_identity_that_opens_nothing_is_a_risk_and_a_missing_one_is_named(r: Rig) -> None:
+    r.keeper.ok("backup")
+    r.keeper.ok("drill", "run")
+    r.keeper.identity.unlink()
+    assert "UNKNOWN: the keys cannot be used" in r.keeper.fails(KEY, "status").out
+    r.keeper.plain("keys", "generate", "--identity", str(r.keeper.identity))
+    assert "no identity in identity_file belongs to a recipient" in risks(r.keeper)
+
+
+def test_a_drill_of_an_older_point_does_not_end_a_failure(r: Rig) -> None:
+    r.keeper.configure(cluster_more="drill: {known_keys: [/a]}")
+    earlier = r.client.revision()
+    r.client.delete("/a")
+    r.keeper.ok("backup")
+    r.keeper.fails(UNPROVEN, "drill", "run")
+    r.keeper.ok("drill", "run", "--to", str(earlier))
+    assert "the last drill failed" in risks(r.keeper)
+    r.keeper.configure(cluster_more="")
+    r.keeper.ok("drill", "run")
+    r.keeper.ok("status", "--check")
+
+
 def test_encrypted_values_need_their_key_in_a_bundle_or_a_persons_word(r: Rig) -> None:
     keeper = r.keeper
     keeper.ok("backup")
@@ -107,6 +130,16 @@ def test_encrypted_values_need_their_key_in_a_bundle_or_a_persons_word(r: Rig) -
     keeper.configure(cluster_more="encryption_key_elsewhere: true")
     assert phases(keeper)["decryption configuration"] == "not checked: the key is kept elsewhere"
     assert "key kept elsewhere" in keeper.ok("status", "--check").out
+
+
+@pytest.mark.skipif(os.geteuid() != 0, reason="mounting needs root")
+def test_without_the_memory_for_a_server_a_drill_does_all_the_rest(r: Rig) -> None:
+    r.keeper.ok("backup")
+    (r.folder / "meminfo").write_text("MemAvailable: 1000 kB\n")
+    script = f"mount --bind {r.folder}/meminfo /proc/meminfo; {KEEPER} --config {r.keeper.config} drill run"
+    drill = subprocess.run(["unshare", "--mount", "bash", "-ec", script], capture_output=True, text=True, check=True)
+    assert "not started: there is not enough memory for it" in drill.stdout
+    assert "restored, no server started" in r.keeper.ok("status", "--check").out
 
 
 def test_a_drill_uses_a_server_that_can_open_the_data_or_none(r: Rig, monkeypatch: pytest.MonkeyPatch) -> None:

@@ -218,6 +218,38 @@ def test_a_change_of_users_is_noted_in_the_next_segment_and_takes_a_snapshot(new
     wait_for("a snapshot", lambda: manifests(r.keeper, "full")[-1]["rights"] == changed)
 
 
+@pytest.mark.parametrize("kind", ["engram", pytest.param("etcd", marks=pytest.mark.slow)])
+def test_a_deleted_user_does_not_come_back_unasked_although_no_write_and_no_snapshot_followed(new_rig: NewRig, kind: str) -> None:
+    r = new_rig(kind)
+    r.client.call("/v3/auth/user/add", {"name": "bob", "options": {"no_password": True}})
+    earlier = r.client.put("large", "v" * 1_000_000)
+    r.keeper.ok("backup")
+    r.keeper.configure(cluster_more="snapshot_bandwidth: 16KiB/s")
+    r.keeper.start().archived(r.client.put("before", "v"))
+    r.keeper.restore("latest", "before")
+
+    r.client.call("/v3/auth/user/delete", {"name": "bob"})
+    [base], [head] = manifests(r.keeper, "full"), r.keeper.store().glob("prod/*/*/log/head.json")
+    wait_for("the head", lambda: json.loads(head.read_text().split("\n")[0]).get("rights", 0) > base["rights"])
+    r.keeper.kill()
+    r.member.kill()
+    assert len(manifests(r.keeper, "full")) == 1
+    assert "users or roles changed" in r.keeper.fails(rig.UNPROVEN, "restore", "--data-dir", str(r.folder / "latest")).err
+    r.keeper.restore(earlier, "earlier")
+    assert "repeat those changes" in r.keeper.ok("restore", "--unproven", "--data-dir", str(r.folder / "latest")).out
+
+
+def test_a_deleted_user_does_not_come_back_unasked_with_the_snapshot_before_a_damaged_one(new_rig: NewRig) -> None:
+    r = new_rig("engram", segment=0)
+    r.client.call("/v3/auth/user/add", {"name": "bob", "options": {"no_password": True}})
+    r.keeper.ok("backup")
+    r.client.call("/v3/auth/user/delete", {"name": "bob"})
+    newest = r.keeper.store() / r.keeper.json("backup")["name"]
+    newest.write_bytes(bytes(newest.stat().st_size))
+    for _ in ("the restore finds the damage", "it is known"):
+        assert "users or roles changed" in r.keeper.fails(rig.UNPROVEN, "restore", "--data-dir", str(r.folder / "restored")).err
+
+
 @pytest.mark.slow
 def test_a_downgrade_takes_a_snapshot(new_rig: NewRig) -> None:
     r = new_rig("etcd")
@@ -225,6 +257,33 @@ def test_a_downgrade_takes_a_snapshot(new_rig: NewRig) -> None:
     r.client.call("/v3/maintenance/downgrade", {"action": "ENABLE", "version": "3.6"})
     wait_for("a snapshot for 3.6", lambda: any(o["storage_version"] == "3.6.0" for o in manifests(r.keeper, "full")), seconds=60)
     assert "it needs Engram, or etcd 3.6 or later" in r.keeper.ok("restore", "--data-dir", str(r.folder / "restored")).out
+
+
+def test_a_cluster_with_the_backed_up_revision_and_other_data_is_not_taken_for_unchanged(new_rig: NewRig) -> None:
+    r = new_rig("engram", segment=0)
+    image = copy_disk(r)
+    revision = r.client.put("a", "backed up")
+    r.keeper.ok("backup")
+    assert r.keeper.ok("get", "a", "--at", "now").out.strip() == "backed up"
+    assert r.keeper.restore("latest", "before")[1]["loss_exact"] and r.keeper.json("drill", "run")["rpo_seconds"] == 0
+
+    r.replace(image)
+    assert r.client.put("a", "other") == revision
+    for _ in range(20):  # so that the raft index has not fallen
+        r.client.grant(600)
+    assert "other data at revision" in r.keeper.fails(rig.HOLE, "get", "a", "--at", "now").err
+    assert not r.keeper.restore("latest", "after")[1]["loss_exact"] and r.keeper.json("drill", "run")["rpo_seconds"] > 0
+
+
+@pytest.mark.parametrize("removed", [".", "clusters/prod/spool"])
+def test_a_daemon_whose_state_is_removed_ends_and_the_next_one_goes_on(new_rig: NewRig, removed: str) -> None:
+    r = new_rig("engram")
+    r.keeper.start().archived(r.client.put("a", "v"))
+    (r.keeper.state_dir / removed).resolve().rename(r.folder / "removed")
+    r.client.put("b", "v")
+    assert r.keeper.daemon.wait(timeout=60) == rig.UNREACHABLE and "were removed while the daemon ran" in r.keeper.log()
+    r.keeper.start().archived(r.client.put("c", "v"))
+    assert exported_keys(r.keeper)[0] == {"a", "b", "c"}
 
 
 def test_a_daemon_that_starts_while_its_only_store_is_away_spools(new_rig: NewRig) -> None:

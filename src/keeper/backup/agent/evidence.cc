@@ -1,5 +1,6 @@
 #include "agent/evidence.h"
 
+#include <algorithm>
 #include <string>
 #include <utility>
 #include <vector>
@@ -41,6 +42,12 @@ StoreSummary SummarizeStores(const repository::Repository& stored) {
       Summarize(stored.cluster(), stored.catalog(), unopened, stored.env().clock.Wall(),
                 stored.config().encryption.recipients);
   summary.on_member_disk = StoresAreOnMemberDisk(stored.env(), stored.config(), stored.cluster());
+  const std::vector<std::string>& recipients = stored.config().encryption.recipients;
+  const auto is_recipient = [&](const vault::Identity& identity) {
+    return std::ranges::count(recipients, identity.recipient().ToString()) > 0;
+  };
+  summary.identity_is_foreign = !recipients.empty() && !stored.keys().identities.empty() &&
+                                std::ranges::none_of(stored.keys().identities, is_recipient);
   const catalog::Time now = stored.env().clock.Wall();
   summary.keepers =
       KeepersNow(repository::ReadLastVerdicts(repository::RecordsOf(stored), now).keepers, now);

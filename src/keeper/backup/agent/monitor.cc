@@ -20,7 +20,7 @@ constexpr base::Duration kAskClusterEvery = std::chrono::seconds(5);
 constexpr base::Duration kSaveTestedEvery = std::chrono::minutes(1);
 // A store's listing may lag behind its uploads.
 constexpr base::Duration kListedWithin = std::chrono::seconds(15);
-// No deadline ends a system call on a dead NFS mount. A reading of the stores is overdue after
+// No deadline ends a system call on a disk that hangs. A reading of the stores is overdue after
 // this, and so many times what the last one took.
 constexpr base::Duration kReadingAllowance = std::chrono::seconds(30);
 constexpr int kReadingAllowanceFactor = 4;

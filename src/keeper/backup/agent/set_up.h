@@ -20,9 +20,12 @@ namespace agent {
 
 using SetUp = std::set<std::string>;
 
-// How far a drill went. No verdict needs these.
+// How far a drill went. A failed one has those that only a keeper's configuration asks for.
 inline constexpr char kServerStarted[] = "started server";
 inline constexpr char kApiServerStarted[] = "started kube-apiserver";
+inline constexpr char kKnownKeysChecked[] = "checked known keys";
+// It did not restore the newest point, so it says nothing of why another drill failed.
+inline constexpr char kOlderPoint[] = "an older point";
 
 // Its recipients, its storage version, and the keys that its values are encrypted with.
 SetUp SetUpOfSnapshot(const catalog::Object& snapshot);

@@ -12,76 +12,23 @@
 // policy. It takes the keepers' own verdicts for those, and judges only what the stores hold.
 #pragma once
 
-#include <cstddef>
 #include <map>
 #include <optional>
-#include <set>
 #include <string>
 #include <vector>
 
 #include "absl/status/statusor.h"
-#include "agent/keepers.h"
-#include "agent/set_up.h"
-#include "agent/sufficiency.h"
+#include "agent/store_summary.h"
 #include "capture/timeline.h"
-#include "catalog/breaks.h"
 #include "catalog/inventory.h"
 #include "catalog/risk.h"
 #include "config/config.h"
-#include "ledger/load.h"
 #include "maintenance/clock_watch.h"
 
 namespace agent {
 
 // A running daemon tells the stores so often how far it has watched an idle cluster.
 inline constexpr base::Duration kHeartbeatEvery = std::chrono::minutes(1);
-
-struct DrillResult {
-  catalog::Time began{0};
-  base::Duration took{0};
-  bool passed = false;
-};
-
-// What the verdict needs of a catalog. Its size does not grow with the stores.
-struct StoreSummary {
-  // Of the current timeline.
-  std::optional<catalog::Timeline> timeline;
-  capture::HistoryMark mark;
-  std::optional<catalog::Time> restorable_until;  // none: nothing can be restored
-  int64_t restorable_revision = 0;                // the newest one
-  int64_t delivered_revision = 0;                 // the newest one that the stores were given
-  // The last time at which the cluster is known to have had no later revision. A revision may reach
-  // the archive long after the next one was written, so this may be before `restorable_until`.
-  std::optional<catalog::Time> complete_until;
-  base::Duration window{0};  // the newest one
-  Sufficiency sufficiency;
-  std::optional<catalog::Object> newest_snapshot;
-
-  std::optional<catalog::Time> oldest_snapshot_at;  // of any timeline
-  std::optional<catalog::Object> newest_proven;
-  std::string alarm;                   // empty: there is none
-  bool alarm_is_dispute = false;       // members disagree, which nobody can intend
-  bool alarm_awaits_snapshot = false;  // it cannot be accepted yet
-  std::optional<catalog::GoodPoint> last_good;
-  std::optional<DrillResult> drill;
-  Tested tested;
-  size_t keepers_before = 0;    // other keepers at work whose turn to drill comes first
-  bool on_member_disk = false;  // every store is; see member_disk.h
-  size_t holes = 0;
-  size_t copies_missing = 0;      // of objects that another store has
-  size_t copies_damaged = 0;      // of those, the ones that were there
-  std::set<std::string> lacking;  // the stores that miss them
-  size_t objects_lost = 0;        // without any intact copy, and not acknowledged
-  size_t findings = 0;
-  std::vector<catalog::Risk> bundle_risks;
-  std::vector<std::string> unreadable;  // stores, by name
-  std::vector<KeeperState> keepers;     // that have recorded a verdict, and are not gone
-  std::string own_writer;               // empty: this is no keeper's state directory
-};
-// `unopened` names the stores that could not even be opened. `recipients` are this keeper's.
-StoreSummary Summarize(const config::Cluster& cluster, const ledger::Catalog& known,
-                       const std::vector<std::string>& unopened, catalog::Time now,
-                       const std::vector<std::string>& recipients = {});
 
 // When the daemon last completed a verification, or began to schedule it.
 struct Schedules {

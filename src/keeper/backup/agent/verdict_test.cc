@@ -191,6 +191,18 @@ TEST_F(TestedTest, NoDrillNoProtection) {
   EXPECT_FALSE(Judged().Protected());
 }
 
+TEST_F(TestedTest, TheKitEndsAFailureOnlyIfItMadeTheCheckThatFailed) {
+  AddDrill(1003, "passed");
+  catalog::Object& of_kit = known_.kit_drills.emplace_back(LastDrill());
+  of_kit.writer = "the kit";
+  of_kit.last_seen = catalog::SeenAt(1007);
+  AddDrill(1005, "failed");
+  LastDrill().tested = agent::SetUp{kKnownKeysChecked};
+  EXPECT_THAT(Judged().Sentences(), ElementsAre(HasSubstr("the last drill failed")));
+  of_kit.tested.insert(kKnownKeysChecked);
+  EXPECT_THAT(Judged().Sentences(), IsEmpty());
+}
+
 TEST_F(TestedTest, WithDrillsOffTheVerdictSaysThatItIsUntested) {
   cluster_.drill.every = At(0);
   EXPECT_TRUE(Judged().Protected());

@@ -14,6 +14,7 @@
 #include "base/sha256.h"
 #include "base/status.h"
 #include "base/time_text.h"
+#include "catalog/reach.h"
 #include "catalog/windows.h"
 #include "drill/drill.h"
 #include "ledger/copies.h"
@@ -22,6 +23,7 @@
 #include "ops/command_target.h"
 #include "ops/drill_programs.h"
 #include "ops/host.h"
+#include "ops/live_state.h"
 #include "repository/drill_results.h"
 #include "repository/kit_drills.h"
 #include "repository/writer.h"
@@ -106,14 +108,33 @@ agent::SetUp SetUpOfDrill(const Context& context, const Backups& backups,
   return tested;
 }
 
+// What decides whether a later pass ends a failure; see agent/set_up.h.
+agent::SetUp ScopeOfDrill(const catalog::Inventory& inventory, const DrillRequest& request,
+                          const drill::Options& options, const drill::Report& report) {
+  const auto failed = [&](const char* finding) {
+    return std::ranges::count(report.findings, finding) > 0;
+  };
+  agent::SetUp scope;
+  if (report.Passed() ? !options.known_keys.empty() : failed("known keys"))
+    scope.insert(agent::kKnownKeysChecked);
+  if (failed("kube-apiserver") || failed("undecodable objects"))
+    scope.insert(agent::kApiServerStarted);
+  const catalog::Timeline current = catalog::TimelinesOf(inventory).back();
+  if (report.timeline != current ||
+      (request.point.at != "latest" &&
+       report.revision < catalog::NewestRestorable(catalog::PartsOf(inventory, current)))) {
+    if (report.Passed()) scope.insert(agent::kOlderPoint);
+  }
+  return scope;
+}
+
 // Stores the report beside the backups and records it in the log. Returns its name.
 absl::StatusOr<std::string> StoreReport(const Context& context, const Backups& backups,
                                         const drill::Report& report,
-                                        const catalog::Object& snapshot) {
+                                        const catalog::Object& snapshot, agent::SetUp tested) {
   // A host that only reads must not get a writer id.
   RETURN_IF_ERROR(repository::LoadWriterKeys(context.env, context.config).status());
-  const agent::SetUp tested =
-      report.Passed() ? SetUpOfDrill(context, backups, report, snapshot) : agent::SetUp();
+  if (report.Passed()) tested.merge(SetUpOfDrill(context, backups, report, snapshot));
   if (!context.config.kit_file.empty()) {
     return repository::WriteKitDrill(backups,
                                      {ObjectOfReport(report, tested), drill::ReportJson(report)});
@@ -223,7 +244,8 @@ base::Duration RpoOfDrill(const Context& context, const Backups& backups, catalo
     std::unique_ptr<capture::Cluster> opened;
     const auto live = agent::AskCluster(context.env, context.cluster, {}, &opened);
     if (live.ok() && live->quorum && live->revision == stores.restorable_revision &&
-        capture::WhyAnotherHistory(stores.mark, *live).empty()) {
+        capture::WhyAnotherHistory(stores.mark, *live).empty() &&
+        HasBackedUpState(context, backups.inventory(), *stores.timeline, live->revision)) {
       return base::Duration(0);
     }
   }
@@ -289,7 +311,8 @@ absl::StatusOr<DrillResult> Drill(const Context& context, const DrillRequest& re
   const auto used =
       std::ranges::find(inventory.objects, result.report.snapshot, &catalog::Object::name);
   const auto stored = StoreReport(context, backups, result.report,
-                                  used != inventory.objects.end() ? *used : *point.base);
+                                  used != inventory.objects.end() ? *used : *point.base,
+                                  ScopeOfDrill(inventory, request, options, result.report));
   if (stored.ok()) {
     result.stored_as = *stored;
   } else {

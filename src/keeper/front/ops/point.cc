@@ -21,6 +21,7 @@
 #include "config/units.h"
 #include "ops/command_target.h"
 #include "ops/forks.h"
+#include "ops/live_state.h"
 #include "ops/readable_point.h"
 #include "ops/revision_times.h"
 #include "ops/survey.h"
@@ -125,7 +126,8 @@ std::optional<int64_t> UnchangedRevision(const Context& context,
   const capture::HistoryMark mark = agent::MarkOf(inventory, current);
   const auto now = agent::AskCluster(context.env, context.cluster, {.accepted = mark}, &opened);
   const bool unchanged = now.ok() && now->quorum && now->revision == windows.back().last_revision &&
-                         capture::WhyAnotherHistory(mark, *now).empty();
+                         capture::WhyAnotherHistory(mark, *now).empty() &&
+                         HasBackedUpState(context, inventory, current, now->revision);
   return unchanged ? std::optional(now->revision) : std::nullopt;
 }
 

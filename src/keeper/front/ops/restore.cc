@@ -12,6 +12,7 @@
 #include "base/status.h"
 #include "ops/host.h"
 #include "ops/import.h"
+#include "ops/live_state.h"
 #include "ops/remains.h"
 #include "ops/survey.h"
 
@@ -45,6 +46,11 @@ absl::StatusOr<RestoreResult> Restore(const Context& context, const RestoreReque
   RestoreResult result{.plan = PlanFor(context, backups, point),
                        .loss = restore::CountLoss(backups.inventory(), point, live),
                        .owner = options.owner};
+  // That nothing is lost is the one count on which somebody may give up the members' data.
+  if (result.loss.exact && result.loss.revisions == 0 &&
+      !HasBackedUpState(context, backups.inventory(), point.timeline, point.revision)) {
+    result.loss = restore::CountLoss(backups.inventory(), point, {});
+  }
   ASSIGN_OR_RETURN(const int64_t above_own, SafeRevisionAboveOwnBackups(context, backups));
   result.plan.safe_revision = std::max(
       above_own, restore::SafeRevision(backups.inventory(), context.env.clock.Wall(), live));

@@ -166,11 +166,11 @@ nlohmann::json ToJson(const StatusResult& result) {
   return out;
 }
 
-nlohmann::json UnknownStatusJson(const std::string& cluster) {
+nlohmann::json UnknownStatusJson(const std::string& cluster, const std::string& why) {
   return {{"cluster", cluster},
           {"state", "unknown"},
           {"protected", false},
-          {"risks", nlohmann::json::array({"no store can be read"})}};
+          {"risks", nlohmann::json::array({why})}};
 }
 
 }  // namespace ops

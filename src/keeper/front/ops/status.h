@@ -50,7 +50,7 @@ StatusResult Status(const Context& context, const Backups& backups, agent::Store
 
 nlohmann::json ToJson(const StatusResult& result);
 // The entry of a cluster whose Status failed.
-nlohmann::json UnknownStatusJson(const std::string& cluster);
+nlohmann::json UnknownStatusJson(const std::string& cluster, const std::string& why);
 
 // What the daemon of this state directory last saved. Empty if it never ran or cannot be read.
 agent::StateFile SavedState(repository::Environment env, const config::Config& config,

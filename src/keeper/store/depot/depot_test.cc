@@ -125,6 +125,18 @@ TEST_F(DepotTest, BringsEveryObjectToEveryStore) {
   EXPECT_THAT(*files_.List("/state/spool"), IsEmpty());
 }
 
+TEST_F(DepotTest, ASnapshotIsReadBackFromAStoreThatConfirmsNoChecksum) {
+  ASSERT_OK(Open());
+  ASSERT_OK(Submit(1));
+  ASSERT_OK(depot_->WaitStored(Name(1), 0, kLong));
+  b_->SetRates({.damage = 1});
+  ASSERT_OK(Submit(2, catalog::Kind::kFull));
+  WaitUntil([this] { return !depot_->states()[1].up; });
+  EXPECT_THAT(depot_->states()[1].error, HasSubstr(Name(2)));
+  EXPECT_THAT(depot_->WaitStored(Name(2), 0, base::Duration(0)),
+              StatusIs(absl::StatusCode::kDeadlineExceeded));
+}
+
 TEST_F(DepotTest, WhatOnlyADeadStoreWaitsForGivesWayOnASmallDisk) {
   b_->SetDown(true);
   ASSERT_OK(Open());
