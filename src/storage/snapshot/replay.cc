@@ -159,6 +159,16 @@ absl::Status Replay::EnsureLease(int64_t id, int64_t ttl_seconds) {
   return leases->Put(key, LeaseRecord(id, ttl_seconds));
 }
 
+absl::Status Replay::GrantLease(int64_t id, int64_t ttl_seconds) {
+  RETURN_IF_ERROR(EnsureLease(id, ttl_seconds));
+  ASSIGN_OR_RETURN(bolt::WriteBucket * leases, tx_->CreateBucketIfMissing(kLeaseBucket));
+  const std::string key = LeaseKey(id);
+  const std::string record = LeaseRecord(id, ttl_seconds);
+  ASSIGN_OR_RETURN(const auto known, leases->Get(key));
+  // The remaining time may follow.
+  return known->starts_with(record) ? absl::OkStatus() : leases->Put(key, record);
+}
+
 absl::StatusOr<HashKv> Replay::HashAsOpened(int64_t revision) {
   // While it is open no page that is freed can be used again.
   const std::unique_ptr<bolt::ReadTx> opened = std::move(opened_);

@@ -80,6 +80,8 @@ class Replay {
 
   // Makes sure that lease `id` exists; one the file knows keeps its record.
   absl::Status EnsureLease(int64_t id, int64_t ttl_seconds);
+  // The same, but a record with another TTL is of an earlier lease with that id, and is replaced.
+  absl::Status GrantLease(int64_t id, int64_t ttl_seconds);
 
   // Drops raised alarms, commits, and returns a view of the result, which must end before Finish().
   // No change can follow. A scratch file is complete with this.

@@ -3,6 +3,7 @@
 #include <algorithm>
 #include <deque>
 #include <optional>
+#include <unordered_map>
 #include <unordered_set>
 #include <utility>
 #include <vector>
@@ -57,8 +58,6 @@ struct Archiver::State {
   base::Random& random;
   ArchiverOptions options;
   ArchiveSink& sink;
-
-  std::unordered_set<int64_t> known_leases;
 
   std::mutex mutex;
   bool stopping = false;
@@ -344,7 +343,8 @@ class Archiver::Session {
     // A clock that is steered back by little makes no time run backwards here.
     const base::Duration seen = last_seen_ = std::max({now.wall, not_yet_seen_, last_seen_});
     const absl::Status taken = assembler_.Take(
-        response, not_yet_seen_, seen, [&](int64_t id) { MeetLease(id); },
+        response, not_yet_seen_, seen,
+        [&](std::string_view key, int64_t lease) { MeetKey(key, lease); },
         [&](WholeRevision& revision) { return TakeRevision(revision); });
     DateNextRevision(now, seen);
     if (other_state_.has_value()) return other_state_;
@@ -397,9 +397,24 @@ class Archiver::Session {
     return absl::OkStatus();
   }
 
-  void MeetLease(int64_t id) {
-    if (s_.known_leases.size() >= kKnownLeasesMax) s_.known_leases.clear();
-    if (s_.known_leases.insert(id).second) met_leases_.push_back({id, not_yet_seen_});
+  // The id of a lease that has ended may be granted again, with another TTL. So a lease is known
+  // only while the first key that was seen with it has it.
+  void MeetKey(std::string_view key, int64_t lease) {
+    const size_t hash = std::hash<std::string_view>()(key);
+    if (const auto held = lease_by_key_.find(hash);
+        held != lease_by_key_.end() && held->second != lease) {
+      known_leases_.erase(held->second);
+      lease_by_key_.erase(held);
+    }
+    if (lease == 0 || !known_leases_.insert(lease).second) return;
+    lease_by_key_[hash] = lease;
+    met_leases_.push_back({lease, assembler_.next_revision(), not_yet_seen_});
+    if (lease_by_key_.size() >= kKnownLeasesMax) ForgetLeases();
+  }
+
+  void ForgetLeases() {
+    known_leases_.clear();
+    lease_by_key_.clear();
   }
 
   // Of the last segment that was closed.
@@ -442,23 +457,25 @@ class Archiver::Session {
       leases_answer_ = !IsUnreachable(answer.status());
       if (!leases_answer_) return;
       int64_t ttl_seconds = answer.ok() ? answer->grantedttl() : 0;
+      const int64_t revision = ttl_seconds > 0 ? met_leases_.front().revision : 0;
       // Of a lease that has ended already, it is known how long its keys lasted at most.
       const base::Duration life = s_.clock.Wall() - met_leases_.front().since;
       if (answer.ok() && ttl_seconds == 0 && life >= base::Duration(0) &&
           life < kEndedLeaseLifeMax) {
         ttl_seconds = std::chrono::floor<std::chrono::seconds>(life).count() + 1;
       }
-      grants_.push_back({.id = request.id(), .ttl_seconds = ttl_seconds});
+      grants_.push_back({.id = request.id(), .ttl_seconds = ttl_seconds, .revision = revision});
     }
   }
 
   std::vector<events::LeaseGrant> TakeGrants() {
     LookUpLeases();
-    if (!met_leases_.empty()) s_.sink.LeaseUnknown(writer_->next_revision() - 1);
-    for (const auto& [id, since] : std::exchange(met_leases_, {})) {
-      grants_.push_back({.id = id, .ttl_seconds = 0});
-      s_.known_leases.erase(id);
+    if (!met_leases_.empty()) {
+      s_.sink.LeaseUnknown(writer_->next_revision() - 1);
+      ForgetLeases();
     }
+    for (const MetLease& lease : std::exchange(met_leases_, {}))
+      grants_.push_back({.id = lease.id, .ttl_seconds = 0});
     return std::exchange(grants_, {});
   }
 
@@ -566,10 +583,13 @@ class Archiver::Session {
   events::StateDigest newest_state_ = 0;
   struct MetLease {
     int64_t id = 0;
+    int64_t revision = 0;
     base::Duration since{0};  // wall clock: no key of this run had it before; 0: unknown
   };
-  std::deque<MetLease> met_leases_;         // to be looked up
-  std::vector<events::LeaseGrant> grants_;  // for the open segment
+  std::unordered_set<int64_t> known_leases_;
+  std::unordered_map<size_t, int64_t> lease_by_key_;  // by its hash
+  std::deque<MetLease> met_leases_;                   // to be looked up
+  std::vector<events::LeaseGrant> grants_;            // for the open segment
   bool leases_answer_ = true;
   uint64_t rights_ = 0;
   bool rights_are_stale_ = false;  // revisions came since they were asked for

@@ -8,7 +8,8 @@
 namespace capture {
 
 absl::Status Assembler::Take(const etcdserverpb::WatchResponse& response, base::Duration seen_from,
-                             base::Duration seen_to, absl::FunctionRef<void(int64_t id)> lease_met,
+                             base::Duration seen_to,
+                             absl::FunctionRef<void(std::string_view key, int64_t lease)> key_met,
                              absl::FunctionRef<absl::Status(WholeRevision&)> each) {
   for (const mvccpb::Event& event : response.events()) {
     const int64_t revision = event.kv().mod_revision();
@@ -33,7 +34,7 @@ absl::Status Assembler::Take(const etcdserverpb::WatchResponse& response, base::
     taken.creates = !taken.tombstone && event.kv().version() == 1;
     taken.key_value = event.kv().SerializeAsString();
     pending_bytes_ += taken.key_value.size();
-    if (event.kv().lease() != 0) lease_met(event.kv().lease());
+    key_met(event.kv().key(), event.kv().lease());
   }
   if (pending() && !response.fragment()) return Complete(each);
   return absl::OkStatus();

@@ -4,6 +4,7 @@
 
 #include <cstdint>
 #include <string>
+#include <string_view>
 #include <vector>
 
 #include "absl/functional/function_ref.h"
@@ -30,11 +31,12 @@ class Assembler {
 
   // Takes one answer and calls `each` for every revision that is complete with it. `seen_from` is a
   // moment at which the first of its events was not delivered yet, `seen_to` that of the delivery.
-  // `lease_met` is called for the lease of each put that has one.
+  // `key_met` is called for each event, with the lease that its key has afterwards, or 0.
   // A revision is complete only with its last fragment. DataLoss when revisions are missing or come
   // out of order; the first error of `each`.
   absl::Status Take(const etcdserverpb::WatchResponse& response, base::Duration seen_from,
-                    base::Duration seen_to, absl::FunctionRef<void(int64_t id)> lease_met,
+                    base::Duration seen_to,
+                    absl::FunctionRef<void(std::string_view key, int64_t lease)> key_met,
                     absl::FunctionRef<absl::Status(WholeRevision&)> each);
 
   int64_t next_revision() const { return next_revision_; }

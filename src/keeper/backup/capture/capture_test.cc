@@ -44,7 +44,7 @@ class AssemblerTest : public testing::Test {
   absl::Status Take(const etcdserverpb::WatchResponse& answer, int64_t from = 1, int64_t to = 2) {
     return assembler_.Take(
         answer, base::Duration(from), base::Duration(to),
-        [&](int64_t id) { leases_.push_back(id); },
+        [&](std::string_view, int64_t lease) { leases_.push_back(lease); },
         [&](const WholeRevision& revision) {
           std::string line =
               fmt::format("{}@{}-{}", revision.view.revision, revision.view.seen_from.count(),
@@ -96,7 +96,7 @@ TEST_F(AssemblerTest, MissingAndMisplacedRevisionsAreDamage) {
 
 TEST_F(AssemblerTest, LeasesOfPutsAreMet) {
   ASSERT_OK(Take(Answer({{10, "a", false, 7}, {11, "b"}, {12, "c", false, 9}})));
-  EXPECT_THAT(leases_, ElementsAre(7, 9));
+  EXPECT_THAT(leases_, ElementsAre(7, 0, 9));
 }
 
 // --- a full's bytes ---

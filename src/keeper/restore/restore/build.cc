@@ -284,6 +284,7 @@ class Builder {
 
   absl::Status ReplaySegment(snapshot::Replay& replay, const catalog::Object& segment,
                              std::string_view bytes) {
+    const int64_t before = replay.bounds().revision;
     std::unordered_set<int64_t> leases;
     std::string tombstone;
     const auto cut = materials_.cut_at.find(segment.name);
@@ -319,6 +320,8 @@ class Builder {
       return absl::DataLossError("it is not the segment that the log speaks of");
     }
     for (const events::LeaseGrant& lease : facts.leases) {
+      if (lease.revision > last) continue;
+      if (lease.revision > before) RETURN_IF_ERROR(replay.GrantLease(lease.id, lease.ttl_seconds));
       const int64_t ttl =
           lease.ttl_seconds > 0 ? lease.ttl_seconds : materials_.lease_ttl_default_seconds;
       ttl_of_[lease.id] = ttl;

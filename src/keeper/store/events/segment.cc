@@ -123,6 +123,8 @@ bool DecodeLease(std::string_view bytes, LeaseGrant* lease) {
     if (r.field() == 2 && r.Expect(Type::kVarint)) {
       lease->ttl_seconds = static_cast<int64_t>(r.varint());
     }
+    if (r.field() == 3 && r.Expect(Type::kVarint))
+      lease->revision = static_cast<int64_t>(r.varint());
   }
   return r.ok() && lease->id != 0;
 }
@@ -240,6 +242,7 @@ std::string SegmentWriter::Finish(const std::vector<LeaseGrant>& leases) {
     std::string one;
     base::wire::AppendUint(&one, 1, static_cast<uint64_t>(lease.id));
     base::wire::AppendNonZero(&one, 2, static_cast<uint64_t>(lease.ttl_seconds));
+    base::wire::AppendNonZero(&one, 3, static_cast<uint64_t>(lease.revision));
     base::wire::AppendBytes(&footer, 3, one);
   }
   base::wire::AppendBytes(&bytes_, kFooterField, footer);

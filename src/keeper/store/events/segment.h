@@ -42,6 +42,7 @@ struct EventView {
 struct LeaseGrant {
   int64_t id = 0;
   int64_t ttl_seconds = 0;  // 0: unknown
+  int64_t revision = 0;     // at which a key got it, if the member told the TTL
 };
 
 struct RevisionView {
