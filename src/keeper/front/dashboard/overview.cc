@@ -143,7 +143,7 @@ nlohmann::json UnknownOverviewJson(const std::string& check_command, const confi
       {"text", fmt::format("the backups are unknown: {}", base::Message(why))},
       {"command", check_command}};
   return {{"now", base::Rfc3339(now)},
-          {"status", ops::UnknownStatusJson(cluster.name)},
+          {"status", ops::UnknownStatusJson(cluster.name, std::string(base::Message(why)))},
           {"risks", nlohmann::json::array({risk})},
           {"unknown", {"cluster", "last_drill", "mass_deletions"}},
           {"stores", std::move(stores)},
