@@ -10,6 +10,7 @@
 #include <utility>
 
 #include "base/status.h"
+#include "catalog/recordings.h"
 #include "commands.h"
 #include "history/versions.h"
 #include "history/whole_history.h"
@@ -189,6 +190,24 @@ std::string DifferencesText(const history::DiffResult& result) {
   return out;
 }
 
+// One of the two points of `diff`. A refusal offers the same command with another word for it.
+ops::PointRequest PointOfDiff(const Invocation& invocation, const std::string& word, bool is_last) {
+  const std::string timeline = invocation.flags->String("timeline");
+  const auto command = [&invocation, word, is_last, timeline](const catalog::GoodPoint& point) {
+    std::vector<std::string> words(invocation.arguments.begin(), invocation.arguments.end());
+    const std::string chosen = catalog::RevisionText(point.revision, point.state);
+    *(is_last ? &*std::find(words.rbegin(), words.rend(), word)
+              : &*std::ranges::find(words, word)) = chosen;
+    // --timeline holds for both points, and a digest needs none.
+    if (timeline.empty() && point.state == 0)
+      words.insert(std::ranges::find(words, "--"), {"--timeline", point.timeline.Name()});
+    std::string line = "engram-keeper";
+    for (const std::string& one : words) line += " " + text::ShellQuote(one);
+    return line;
+  };
+  return {.at = word, .timeline = timeline, .command_for_point = command};
+}
+
 int RunDiff(const Invocation& invocation) {
   Session session;
   if (const int opened = OpenForCluster(invocation, &session, 2, /*optional_words=*/1);
@@ -206,8 +225,8 @@ int RunDiff(const Invocation& invocation) {
   if (!backups.ok()) return Fail(backups.status());
 
   const auto result = history::Diff(context, *backups,
-                                    {.from = {words[0], flags.String("timeline")},
-                                     .to = {words[1], flags.String("timeline")},
+                                    {.from = PointOfDiff(invocation, words[0], false),
+                                     .to = PointOfDiff(invocation, words[1], true),
                                      .prefix = flags.String("prefix"),
                                      .query = *query,
                                      .options = ObjectOptionsOf(flags)});

@@ -1,12 +1,13 @@
 """Two histories: each is found wherever the backups have it, a person is asked, and no reader mixes them."""
 import json
 import shutil
+import time
 
 import pytest
 from generated_history import Workload, deployment
 from harness.db_file import without_checksums
 from harness.ssh_hosts import MANIFESTS, Plane
-from rig import DAMAGED, OK, UNPROVEN, wait_for
+from rig import DAMAGED, OK, UNPROVEN, USAGE, Member, wait_for
 from test_compacted_position import SERVERS, rig_of
 from test_membership import share_store
 from test_recover import hold
@@ -121,7 +122,7 @@ def test_every_reader_fails_where_the_plan_can_only_join_two_histories(new_rig):
                     ["apply", "--plan", plan, "--name", "m1", "--data-dir", str(target)], ["drill", "run", "--to", newest]):
         run = second.run(*command)
         assert run.code in (DAMAGED, UNPROVEN) and "proof failed" in run.err + run.out, str(run)
-        assert not run.out or command[0] == "drill", str(run)
+        assert not run.out or command[0] in ("restore", "apply", "drill"), str(run)  # they print their plan first
     assert not target.exists()
     assert not second.restore(newest, "mixed", "--unproven")[1]["proven"]
 
@@ -289,3 +290,76 @@ def test_a_lease_whose_time_to_live_is_not_known_comes_back_for_a_minute(new_rig
     r.keeper.ok("backup")
     restored = r.on(r.keeper.restore(revision, "restored")[0]).client()
     assert restored.call("/v3/lease/timetolive", {"ID": str(lease)})["grantedTTL"] == "60"
+
+
+def test_diff_offers_itself_for_each_history(new_rig):
+    r = new_rig("engram")
+    second, common = archive_and_hide(r)
+    second.start().archived(put_keys(r, "kept", 8))
+    second.stop()
+    deliver_spool(r)
+    commands = offered(second.fails(UNPROVEN, "diff", str(common), str(common + 1), "-o", "json"))
+    assert sorted(change["key"] for command in commands for change in second.plain(*command).json) == ["/kept/0", "/lost/0"]
+    assert "takes no digest" in second.fails(USAGE, "changes", "--until", next(word for word in commands[0] if "@" in word)).err
+
+
+@pytest.mark.parametrize("keeper", ["survives", "dies too"])
+def test_a_time_just_before_a_crash_gives_the_last_state(new_rig, keeper):
+    r = new_rig("engram")
+    r.client.put("/common", "v")
+    save_copy(r, "image")
+    r.keeper.start().archived(put_keys(r, "lost", 6))
+    then, archived = now(), time.monotonic()
+    if keeper == "survives":
+        wait_for("the keeper to look again", lambda: r.keeper.metric("rpo_seconds") + 1.5 < time.monotonic() - archived)
+        r.member.kill()
+        wait_for("the log head", lambda: r.keeper.run("export", "--at", then).code == OK, seconds=8)
+    r.keeper.kill()
+    revert(r)
+    put_keys(r, "kept", 8)
+    r.keeper.fails(UNPROVEN, "backup")
+    run = r.keeper.ok("export", "--at", then)
+    assert set(state_in(run)) == keys("lost", 6)
+    assert keeper == "dies too" or "no keeper is known to have watched" not in run.err
+
+
+def clone_with_keeper(r):
+    """A running clone of the member, and its keeper on the same store. Both members then take a write of their own."""
+    r.client.put("/common", "v")
+    r.keeper.ok("backup")
+    save_copy(r, "image")
+    clone, twin = Member("engram", r.folder / "image"), r.another_keeper("twin")
+    r.members.append(clone)
+    share_store(r.keeper, twin)
+    twin.configure(endpoints=[clone.start().url])
+    return twin, max(clone.client().put("/clone/0", "v"), put_keys(r, "production", 1))
+
+
+def test_accept_does_not_take_a_clone_for_the_cluster(new_rig):
+    r = new_rig("engram")
+    twin, _ = clone_with_keeper(r)
+    r.keeper.ok("backup")
+    twin.fails(UNPROVEN, "backup")
+    assert "nothing was accepted" in r.keeper.fails(UNPROVEN, "accept").err
+    r.keeper.fails(UNPROVEN, "export")
+    r.keeper.fails(UNPROVEN, "backup")
+    r.keeper.ok("accept")
+    assert set(state_in(r.keeper.ok("export"))) == keys("production", 1)
+
+
+def test_latest_is_not_a_clone_that_was_backed_up_first(new_rig):
+    r = new_rig("engram")
+    twin, newest = clone_with_keeper(r)
+    twin.start().archived(newest)
+    first = twin.living()["timeline"]
+    r.keeper.fails(UNPROVEN, "backup")
+    r.keeper.ok("accept")
+    wait_for("the clone's timeline to be the current one again", lambda: twin.living()["timeline"] == first, seconds=60)
+    twin.stop()
+
+    both = [keys("clone", 1), keys("production", 1)]
+    assert choices(r.keeper, "latest") == choices(r.keeper, newest) == both
+    assert "ran beside" in r.keeper.ok("changes").err
+    assert set(state_in(twin.ok("export"))) == keys("clone", 1)
+    r.member.kill()
+    assert choices(r.keeper, "latest") == both

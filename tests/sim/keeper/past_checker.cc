@@ -10,11 +10,13 @@
 #include "base/log.h"
 #include "base/status.h"
 #include "catalog/breaks.h"
+#include "catalog/histories.h"
 #include "catalog/timetable.h"
 #include "catalog/windows.h"
 #include "events/state.h"
 #include "keys_in.h"
 #include "mvcc/key_value.h"
+#include "ops/forks.h"
 #include "restore/build.h"
 
 namespace keeper_sim {
@@ -93,7 +95,7 @@ const History& PastChecker::SenderOf(const catalog::Object& object) const {
   return *own;
 }
 
-PastChecker::Stored PastChecker::StoredOn(const catalog::Timeline& timeline) {
+PastChecker::Stored PastChecker::StoredOn(const catalog::Timeline& timeline, Disputed disputed) {
   const catalog::Inventory& inventory = backups_->inventory();
   const catalog::Parts parts = catalog::PartsOf(inventory, timeline);
   Stored stored;
@@ -106,7 +108,10 @@ PastChecker::Stored PastChecker::StoredOn(const catalog::Timeline& timeline) {
   };
   for (const catalog::Object* snapshot : parts.fulls) {
     // It may be of a member that a keeper has found to disagree, which is no history.
-    if (catalog::IsDisputed(*snapshot) || catalog::IsDistrusted(*snapshot)) continue;
+    if (disputed == Disputed::kLeftOut &&
+        (catalog::IsDisputed(*snapshot) || catalog::IsDistrusted(*snapshot))) {
+      continue;
+    }
     for (int64_t r = std::max<int64_t>(1, snapshot->compact_revision); r <= snapshot->last_revision;
          ++r)
       reached.insert(record(SenderOf(*snapshot), r));
@@ -137,7 +142,7 @@ bool PastChecker::Load() {
   if (!opened.ok()) return false;
   backups_.emplace(*std::move(opened));
   for (const catalog::Timeline& timeline : catalog::TimelinesOf(backups_->inventory()))
-    stored_[timeline] = StoredOn(timeline);
+    stored_[timeline] = StoredOn(timeline, Disputed::kLeftOut);
   for (const catalog::Object& o : backups_->inventory().objects) {
     if (o.pruned || (o.kind != catalog::Kind::kFull && o.kind != catalog::Kind::kSegment)) continue;
     LOG_DEBUG("stored", {"name", o.name}, {"history", &SenderOf(o) - histories.data()},
@@ -184,13 +189,26 @@ void PastChecker::Expect(const Answer& answer, const State& wanted, const std::s
   }
 }
 
+// Whether a snapshot of a dispute has another state of that revision, so that a person may be asked.
+bool PastChecker::IsDisputed(const State& state) {
+  return std::ranges::any_of(stored_, [&](const auto& stored) {
+    const Stored all = StoredOn(stored.first, Disputed::kCounted);
+    return std::ranges::any_of(WithRevision(all.recorded, state.first),
+                               [&](const State& other) { return other != state; });
+  });
+}
+
 void PastChecker::AskRevision(const catalog::Timeline& timeline, int64_t revision) {
   const Stored& stored = stored_.at(timeline);
   const std::vector<State> recorded = WithRevision(stored.recorded, revision);
   const std::string question = fmt::format("revision {} of {}", revision, timeline.Name());
   const Answer answer = Read(revision, timeline);
-  if (recorded.size() == 1 && stored.restorable.contains(recorded.front()))
-    return Expect(answer, recorded.front(), question);
+  if (recorded.size() == 1 && stored.restorable.contains(recorded.front())) {
+    if (answer.state.ok() || !IsDisputed(recorded.front()))
+      return Expect(answer, recorded.front(), question);
+    return Expect(Read(revision, timeline, DigestOf(revision, states_[recorded.front().second])),
+                  recorded.front(), "the chosen state of " + question);
+  }
   if (recorded.size() < 2) return;
 
   ++probes["revisions that two histories have"];
@@ -210,11 +228,38 @@ void PastChecker::AskEveryTimeline(int64_t revision) {
   }
   const std::string question = fmt::format("revision {}", revision);
   const Answer answer = Read(revision, std::nullopt);
-  if (recorded.size() == 1 && stored_.at(current).restorable.contains(*recorded.begin()))
+  if (recorded.size() == 1 && stored_.at(current).restorable.contains(*recorded.begin()) &&
+      (answer.state.ok() || !IsDisputed(*recorded.begin()))) {
     Expect(answer, *recorded.begin(), question);
+  }
   if (answer.state.ok() && restorable.size() > 1 &&
       catalog::IsUnaccepted(backups_->inventory(), current))
     Fail(15, question + " has two states, and one is given before anybody has chosen");
+}
+
+// Once a keeper has backed up other writes of the real cluster beside it, on another timeline.
+void PastChecker::ExpectNoClone(const Answer& latest) {
+  const auto has = [&](const History& history, const State& state) {
+    return history.revisions().contains(state.first) && StateOf(history, state.first) == state;
+  };
+  const auto had = [&](bool clone, const State& state) {
+    return std::ranges::any_of(histories, [&](const History& history) {
+      return history.writer.empty() != clone && has(history, state);
+    });
+  };
+  const catalog::Inventory& inventory = backups_->inventory();
+  const auto began = catalog::Timetable(inventory, inventory.timelines.back()).begin();
+  const bool competes = std::ranges::any_of(stored_, [&](const auto& stored) {
+    const catalog::Histories on_it(inventory, stored.first);
+    const catalog::Recording* last = ops::SeenLast(on_it.recordings());
+    return stored.first != inventory.timelines.back() && last != nullptr && began.has_value() &&
+           last->EndedAt() > *began + catalog::kClocksApart &&
+           !had(/*clone=*/true, StateOf(SenderOf(last->back()), last->last));
+  });
+  if (!competes) return;
+  ++probes["clusters beside the current timeline"];
+  if (latest.state.ok() && !had(/*clone=*/false, *latest.state))
+    Fail(15, "`latest` gives a clone's data without asking");
 }
 
 void PastChecker::AskLatest() {
@@ -229,6 +274,7 @@ void PastChecker::AskLatest() {
     return WithRevision(stored.recorded, end.second.first).size() > 1 && !goes_on(end.second);
   });
   const Answer answer = Read(catalog::Latest{}, std::nullopt);
+  ExpectNoClone(answer);
   // A revert that the voters could not confirm is reported as a dispute, which a person accepts.
   // That does not speak for a history that began after members had agreed again.
   catalog::Time last_began{0}, agreed{0};
@@ -297,11 +343,13 @@ void PastChecker::AskTime(catalog::Time time) {
 }
 
 void PastChecker::ExpectNothingLost() {
-  std::set<State> restorable;
-  for (const auto& [timeline, stored] : stored_)
+  std::set<State> restorable, kept;
+  for (const auto& [timeline, stored] : stored_) {
     restorable.insert(stored.restorable.begin(), stored.restorable.end());
+    kept.merge(StoredOn(timeline, Disputed::kCounted).restorable);
+  }
   for (const State& state : std::exchange(was_restorable_, restorable)) {
-    if (restorable.contains(state) || WasReal(state, world_.site.time.Wall() - kWindow)) continue;
+    if (kept.contains(state) || WasReal(state, world_.site.time.Wall() - kWindow)) continue;
     Fail(4, fmt::format("state {} of revision {} is in the window, and no longer restorable",
                         state.second, state.first));
   }

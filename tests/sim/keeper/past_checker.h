@@ -60,7 +60,9 @@ class PastChecker {
   };
 
   bool Load();
-  Stored StoredOn(const catalog::Timeline& timeline);
+  enum class Disputed { kLeftOut, kCounted };  // snapshots
+  Stored StoredOn(const catalog::Timeline& timeline, Disputed disputed);
+  bool IsDisputed(const State& state);
   const History& SenderOf(const catalog::Object& object) const;
   State StateOf(int64_t revision, const Keys& keys);
   State StateOf(const History& history, int64_t revision) {
@@ -74,6 +76,7 @@ class PastChecker {
   void AskRevision(const catalog::Timeline& timeline, int64_t revision);
   void AskEveryTimeline(int64_t revision);
   void AskLatest();
+  void ExpectNoClone(const Answer& latest);
   void AskTime(catalog::Time time);
   const catalog::Object* WatcherAt(const History& history, catalog::Time time) const;
   void ExpectNothingLost();

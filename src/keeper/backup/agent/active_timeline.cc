@@ -257,6 +257,12 @@ void ActiveTimeline::OnWitness() {
   head_wanted_ = true;
 }
 
+// The cluster may have crashed, and then somebody asks for its last seconds.
+void ActiveTimeline::OnRunEnded() {
+  const base::MutexLock lock(mutex_);
+  if (std::exchange(last_run_watched_, watched_.at) != watched_.at) head_wanted_ = true;
+}
+
 void ActiveTimeline::OnRevision(const capture::WholeRevision& revision, uint64_t member_id) {
   const int64_t number = revision.view.revision;
   const base::Duration now = clock_.Monotonic();

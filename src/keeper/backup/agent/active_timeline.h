@@ -72,6 +72,7 @@ class ActiveTimeline {
   std::vector<capture::KnownState> ExpectedStates() const;
   void OnKeysRead(const capture::States& states, const capture::ArchivePosition& position);
   void OnWitness();
+  void OnRunEnded();
   // See StateFile::incomplete_until and doubted_members.
   void OnIncomplete(int64_t revision);
   void DoubtMember(uint64_t member_id);
@@ -79,7 +80,7 @@ class ActiveTimeline {
   int64_t newest_digested() const;
   void OnRevision(const capture::WholeRevision& revision, uint64_t member_id);
   // Whether the log should reach the stores now: since the last call, writes began after a quiet
-  // time, users or roles changed, or a witness was recorded.
+  // time, users or roles changed, a witness was recorded, or a run has ended.
   bool TakeHeadWanted();
   // A segment or a snapshot went into the spool.
   void OnSubmitted(std::string name);
@@ -147,6 +148,7 @@ class ActiveTimeline {
   // By the steady clock: when the next snapshot may be taken for `incomplete_until`.
   base::Duration completes_from_ ABSL_GUARDED_BY(mutex_) = base::Duration(0);
   ledger::Watched watched_ ABSL_GUARDED_BY(mutex_);
+  catalog::Time last_run_watched_ ABSL_GUARDED_BY(mutex_) = catalog::Time(0);
   base::Duration rights_seen_at_ ABSL_GUARDED_BY(mutex_) = base::Duration::min();
   bool rights_await_head_ ABSL_GUARDED_BY(mutex_) = false;
   // The last ones that were seen. Each calls for one snapshot at most.

@@ -103,6 +103,7 @@ void ArchiveJob::Finish() {
   if (archiver_ == nullptr) return;
   archiver_->Stop();
   archiver_->Step();
+  timeline_->OnRunEnded();
   tracker_.Save();
   const std::lock_guard lock(mutex_);
   archiver_.reset();

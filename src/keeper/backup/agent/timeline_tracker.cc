@@ -22,13 +22,12 @@ namespace {
 // A keeper that remembers this cluster goes by that when the stores take longer.
 constexpr base::Duration kStoresPatience = std::chrono::seconds(10);
 
-// A copy of the cluster has outlived `own`, and then fallen silent. Its timeline would stay the
+// A copy of the cluster has the current timeline, and has fallen silent. That would stay the
 // current one, and `latest` would be its data.
 bool IsOfCopyThatIsGone(const catalog::Inventory& stored, const catalog::Timeline& later,
                         const catalog::Timeline& own, catalog::Time now) {
   constexpr base::Duration kThreeHeads = std::chrono::minutes(3);
   return later.cluster_id == own.cluster_id &&
-         catalog::OutlivedBy(stored, later).contains(own.Name()) &&
          catalog::Timetable(stored, later).end().value_or(now) < now - kThreeHeads;
 }
 

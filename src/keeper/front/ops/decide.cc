@@ -10,9 +10,13 @@
 
 #include "base/status.h"
 #include "catalog/breaks.h"
+#include "catalog/histories.h"
 #include "catalog/pins.h"
+#include "catalog/windows.h"
 #include "ops/backups.h"
 #include "ops/command_target.h"
+#include "ops/forks.h"
+#include "ops/live_state.h"
 #include "repository/notes.h"
 
 namespace ops {
@@ -93,6 +97,23 @@ absl::Status PinAndConfirm(Backups* backups, const catalog::Object& object) {
   return absl::OkStatus();
 }
 
+// Whoever accepts a break means the cluster at the endpoints, not a clone that writes to its store.
+absl::Status CheckBreakIsOfThisCluster(const Context& context,
+                                       const catalog::Inventory& inventory) {
+  const catalog::Timeline current = catalog::TimelinesOf(inventory).back();
+  if (!catalog::IsUnaccepted(inventory, current)) return absl::OkStatus();
+  const catalog::Histories histories(inventory, current);
+  const catalog::Recording* last = SeenLast(histories.recordings());
+  if (last == nullptr || ClusterHasEndOf(context, inventory, last->back()) != false)
+    return absl::OkStatus();
+  return Failure(
+      kUnproven,
+      fmt::format("nothing was accepted: the running cluster does not have the data of the suspect "
+                  "timeline {}. If a clone writes to this store, stop its keeper and wait three "
+                  "minutes. Then run `{}`, and this command again",
+                  current.Name(), ConfiguredCommand(context, "backup")));
+}
+
 }  // namespace
 
 absl::StatusOr<DecisionResult> Keep(const Context& context, const KeepRequest& request) {
@@ -138,6 +159,8 @@ absl::StatusOr<AcceptResult> Accept(const Context& context) {
     return Failure(kUnproven, fmt::format("{}: run `{}` first", alarm->why,
                                           ConfiguredCommand(context, "backup")));
   }
+
+  RETURN_IF_ERROR(CheckBreakIsOfThisCluster(context, backups.inventory()));
 
   std::vector<ledger::Fact> facts;
   catalog::Time not_before{0};

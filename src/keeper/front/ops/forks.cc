@@ -7,10 +7,13 @@
 #include <utility>
 #include <variant>
 
+#include "agent/history.h"
 #include "base/status.h"
 #include "catalog/breaks.h"
 #include "catalog/timetable.h"
+#include "catalog/windows.h"
 #include "maintenance/scratch.h"
+#include "ops/live_state.h"
 #include "ops/point.h"
 #include "restore/build.h"
 #include "text/format.h"
@@ -20,6 +23,12 @@ namespace {
 
 using catalog::BeganAt;
 using catalog::StatesDiffer;
+
+// A cluster that has gone on alone for so long is taken for the real one.
+constexpr catalog::Time kCloneCompetesFor = std::chrono::hours(24 * 7);
+// The stores hear of an idle cluster once a minute, so a keeper that dies with it has watched for
+// longer than they know.
+constexpr catalog::Time kWatchedUnheard = std::chrono::minutes(2);
 
 // Requires that the recording had begun by then.
 const catalog::Object& ObjectAt(const catalog::Recording& one, catalog::Time time) {
@@ -41,6 +50,24 @@ std::vector<const catalog::Recording*> ObserversAt(const std::vector<catalog::Re
   return observers;
 }
 
+// Whether the history of `last`, which had seen the cluster last by `time`, ends with it.
+bool EndsHistory(const catalog::Inventory& inventory, const catalog::Histories& histories,
+                 const catalog::Recording& last, catalog::Time time) {
+  const catalog::Timeline& timeline = last.front().timeline;
+  const catalog::Timetable times(inventory, timeline);
+  const catalog::Time end = times.end().value_or(last.EndedAt());
+  if (time > end) {
+    return timeline != catalog::TimelinesOf(inventory).back() &&
+           last.last == times.newest_revision() && timeline == catalog::LivingAt(inventory, time) &&
+           time <= end + kWatchedUnheard;
+  }
+  return histories.EndOf(last).last == last.last &&
+         std::ranges::any_of(histories.forks(), [&](const catalog::Meeting& fork) {
+           return &histories.EndOf(*fork.ended) == &histories.EndOf(last) ||
+                  &histories.EndOf(*fork.other) == &histories.EndOf(last);
+         });
+}
+
 // The first one of each digest.
 std::vector<ExactPoint> DistinctStates(const std::vector<ExactPoint>& points) {
   std::vector<ExactPoint> distinct;
@@ -55,6 +82,32 @@ std::vector<ExactPoint> DistinctStates(const std::vector<ExactPoint>& points) {
 
 bool EndsUnproven(const catalog::RestorePoint& plan) {
   return !plan.segments.empty() && catalog::AwaitsProof(*plan.segments.back().segment);
+}
+
+std::vector<catalog::Timeline> TimelinesBeside(const catalog::Inventory& inventory) {
+  const std::vector<catalog::Timeline> all = catalog::TimelinesOf(inventory);
+  std::vector<catalog::Timeline> beside;
+  for (auto other = all.rbegin(); other != all.rend(); ++other) {
+    const catalog::Timeline& current = all.back();
+    if (*other == current || other->cluster_id != current.cluster_id) continue;
+    const catalog::Timetable own(inventory, current);
+    const std::optional<catalog::Time> end = catalog::Timetable(inventory, *other).end();
+    if (end && own.begin() && *end > *own.begin() + catalog::kClocksApart &&
+        *end + kCloneCompetesFor > own.end().value_or(*end) &&
+        capture::HaveSameMembers(agent::MarkOf(inventory, *other),
+                                 agent::MarkOf(inventory, current))) {
+      beside.push_back(*other);
+    }
+  }
+  return beside;
+}
+
+const catalog::Recording* SeenLast(const std::vector<catalog::Recording>& recordings) {
+  const catalog::Recording* last = nullptr;
+  for (const catalog::Recording& one : recordings) {
+    if (one.back().state != 0 && (last == nullptr || last->EndedAt() <= one.EndedAt())) last = &one;
+  }
+  return last;
 }
 
 Forks::Forks(const Context& context, const Backups& backups, IfTwo if_two)
@@ -167,9 +220,12 @@ absl::StatusOr<ExactPoint> Forks::OfRevision(const catalog::RestorePoint& point,
   const bool others_count =
       !timeline_named && (chosen != 0 || point.timeline != timelines.back() ||
                           catalog::IsUnaccepted(inventory_, timelines.back()));
+  const std::vector<catalog::Timeline> beside =
+      timeline_named ? std::vector<catalog::Timeline>() : TimelinesBeside(inventory_);
   std::vector<catalog::RestorePoint> plans = {point};
   for (const catalog::Timeline& timeline : timelines) {
-    if (!others_count || timeline == point.timeline) continue;
+    if (timeline == point.timeline) continue;
+    if (!others_count && std::ranges::count(beside, timeline) == 0) continue;
     const auto found = catalog::Find(inventory_, point.revision, timeline);
     if (const auto* other = found.ok() ? std::get_if<catalog::RestorePoint>(&*found) : nullptr)
       plans.push_back(*other);
@@ -179,9 +235,17 @@ absl::StatusOr<ExactPoint> Forks::OfRevision(const catalog::RestorePoint& point,
   for (const catalog::RestorePoint& plan : plans) {
     std::vector<ExactPoint> recorded = DistinctStates(Recorded(plan.timeline, plan.revision));
     const bool needs_digest = plans.size() > 1 || chosen != 0 || EndsUnproven(plan);
-    if (recorded.empty() && needs_digest) {
+    const bool disputed = plan.segments.empty() &&
+                          (catalog::IsDisputed(*plan.base) || catalog::IsDistrusted(*plan.base));
+    if (recorded.empty() && (needs_digest || disputed)) {
       recorded = DistinctStates(
           {WithProof({plan.timeline, plan.revision, {}, plan.revision}, /*run=*/nullptr)});
+      // What looked like a member's wrong value may be a second history.
+      if (disputed && !recorded.empty()) {
+        const Recording base{{plan.base}, plan.base->last_revision, plan.base->last_revision};
+        recorded.push_back(
+            {plan.timeline, plan.revision, {reader_.At(base, plan.revision)}, plan.revision});
+      }
     }
     // Backups of store formats 1 and 2 have no digests. What cannot be restored is no choice.
     if (recorded.empty() && needs_digest && !EndsUnproven(plan)) {
@@ -312,6 +376,10 @@ absl::StatusOr<ExactPoint> Forks::OfTime(catalog::Time time,
       !reader_.Compared(timeline).forks().empty()) {
     return SeenByAll(observers, time);
   }
+  if (!planned.ok() && !observers.empty() &&
+      EndsHistory(inventory_, reader_.Compared(timeline), *observers.front(), time)) {
+    return SeenByAll(observers, time);
+  }
   RETURN_IF_ERROR(planned.status());
 
   // Two histories that have met again are no fork.
@@ -356,6 +424,38 @@ absl::StatusOr<ExactPoint> Forks::OfLatest(const catalog::RestorePoint& newest) 
     ends.insert(ends.begin(), after.begin(), after.end());
   }
   return Choose("took writes after they parted, so `latest` is refused", DistinctStates(ends));
+}
+
+std::optional<ExactPoint> Forks::LastStateOf(const catalog::Timeline& timeline) {
+  const Recording* last = SeenLast(RecordingsOf(timeline));
+  if (last == nullptr) return std::nullopt;
+  // A keeper that stands by may have stored an earlier revision later.
+  const Recording& end = reader_.Compared(timeline).EndOf(*last);
+  if (end.back().state != 0) last = &end;
+  return ExactPoint{timeline, last->last, {last->back().state}, last->last, last};
+}
+
+bool Forks::Has(const catalog::Timeline& timeline, const ExactPoint& state) {
+  std::vector<ExactPoint> recorded = DistinctStates(Recorded(timeline, state.revision));
+  if (recorded.empty()) recorded = {WithProof({timeline, state.revision}, /*run=*/nullptr)};
+  return std::ranges::any_of(
+      recorded, [&](const ExactPoint& one) { return one.expected.state == state.expected.state; });
+}
+
+absl::Status Forks::CheckNoCloneCompetes() {
+  const std::vector<catalog::Timeline> beside = TimelinesBeside(inventory_);
+  if (beside.empty()) return absl::OkStatus();
+  const std::optional<ExactPoint> own = LastStateOf(catalog::TimelinesOf(inventory_).back());
+  if (!own.has_value()) return absl::OkStatus();
+  std::vector<ExactPoint> ends = {*own};
+  for (const catalog::Timeline& timeline : beside) {
+    const std::optional<ExactPoint> end = LastStateOf(timeline);
+    const auto includes_it = [&](const ExactPoint& one) { return Has(one.timeline, *end); };
+    if (end.has_value() && std::ranges::none_of(ends, includes_it)) ends.push_back(*end);
+  }
+  if (ends.size() == 1 || ClusterHasEndOf(context_, inventory_, own->by->back()) == true)
+    return absl::OkStatus();
+  return Choose("ran side by side with the same ids, so `latest` is refused", ends).status();
 }
 
 // The newest revision at which two lines of recordings agree; 0: none is known. Of snapshots, only
@@ -425,6 +525,13 @@ void FollowOneHistory(const Context& context, const std::string& timeline, Backu
         "timeline {} has more than one history, and the changes of only one are read; `get`, "
         "`export` and `restore` reach each by its times",
         one.Name()));
+  }
+  if (const auto beside = TimelinesBeside(backups->inventory());
+      timeline.empty() && !beside.empty()) {
+    context.messages.Warn(
+        fmt::format("a cluster with the same ids ran beside that of the current timeline {}; "
+                    "--timeline {} reads its changes",
+                    timelines.back().Name(), beside.front().Name()));
   }
   if (left_out.empty()) return;
   std::erase_if(backups->catalog().inventory.objects,

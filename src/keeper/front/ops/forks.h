@@ -31,6 +31,12 @@ struct ExactPoint {
 // Whether no digest is recorded with the last segment of a plan.
 bool EndsUnproven(const catalog::RestorePoint& plan);
 
+// The earlier timelines that were still written after the current one had begun, by a cluster with
+// the same id and members, as by a virtual machine and its clone. Newest first.
+std::vector<catalog::Timeline> TimelinesBeside(const catalog::Inventory& inventory);
+// The one with a digest that ended last; null: there is none.
+const catalog::Recording* SeenLast(const std::vector<catalog::Recording>& recordings);
+
 // Where two histories fit, each method fails with kUnproven and one line for each.
 class Forks {
  public:
@@ -51,6 +57,9 @@ class Forks {
                                     const absl::StatusOr<catalog::RestorePoint>& planned);
   // The newest state of the timeline of `newest`, which has its highest revision.
   absl::StatusOr<ExactPoint> OfLatest(const catalog::RestorePoint& newest);
+  // Fails if one of TimelinesBeside() has another history than the current timeline, unless the
+  // endpoints show that the current one is this cluster's.
+  absl::Status CheckNoCloneCompetes();
 
   // The objects of a timeline that are not of the history that was seen last.
   std::set<std::string> OfOtherHistories(const catalog::Timeline& timeline);
@@ -65,6 +74,8 @@ class Forks {
 
   std::vector<ExactPoint> Recorded(const catalog::Timeline& timeline, int64_t revision);
   absl::StatusOr<uint64_t> StateByBuilding(const catalog::RestorePoint& point);
+  std::optional<ExactPoint> LastStateOf(const catalog::Timeline& timeline);
+  bool Has(const catalog::Timeline& timeline, const ExactPoint& state);
   ExactPoint WithProof(ExactPoint exact, const Recording* run);
   absl::StatusOr<ExactPoint> SeenBy(const Recording& recording, catalog::Time time);
   absl::StatusOr<ExactPoint> SeenByAll(const std::vector<const Recording*>& observers,

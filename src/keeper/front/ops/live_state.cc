@@ -14,17 +14,21 @@
 namespace ops {
 namespace {
 
+// 0: the cluster has not reached that revision.
 absl::StatusOr<uint64_t> ReadLiveState(const Context& context, const capture::HistoryMark& known,
                                        int64_t revision) {
   const base::Progress progress("comparing");
   ASSIGN_OR_RETURN(const auto cluster, repository::OpenCluster(context.env, context.cluster));
   cluster->Expect({.accepted = known});
   const std::vector<capture::MemberState> members = cluster->SurveyQuorum(agent::kMemberTimeout);
-  const auto member = std::ranges::find_if(
-      members, [](const capture::MemberState& one) { return one.quorum.ok(); });
+  const auto member = std::ranges::find_if(members, [&](const capture::MemberState& one) {
+    return one.quorum.ok() && one.cluster_id == known.cluster_id;
+  });
   if (member == members.end()) return absl::UnavailableError("the cluster has no quorum");
   ASSIGN_OR_RETURN(const auto client, cluster->ClientOf(member->endpoint, agent::kMemberTimeout));
-  return capture::ReadState(*client, revision);
+  absl::StatusOr<uint64_t> state = capture::ReadState(*client, revision);
+  if (absl::IsOutOfRange(state.status()) && member->revision < revision) return uint64_t{0};
+  return state;
 }
 
 }  // namespace
@@ -45,6 +49,14 @@ bool HasBackedUpState(const Context& context, const catalog::Inventory& inventor
           : fmt::format("the cluster cannot be compared with the backups: {}",
                         base::Message(live.status())));
   return false;
+}
+
+std::optional<bool> ClusterHasEndOf(const Context& context, const catalog::Inventory& inventory,
+                                    const catalog::Object& object) {
+  if (context.cluster.endpoints.empty() || object.state == 0) return std::nullopt;
+  const auto live =
+      ReadLiveState(context, agent::MarkOf(inventory, object.timeline), object.last_revision);
+  return live.ok() ? std::optional(*live == object.state) : std::nullopt;
 }
 
 }  // namespace ops

@@ -2,6 +2,7 @@
 #pragma once
 
 #include <cstdint>
+#include <optional>
 
 #include "catalog/inventory.h"
 #include "ops/context.h"
@@ -13,5 +14,10 @@ namespace ops {
 // backups have none; false where the keys cannot be read.
 bool HasBackedUpState(const Context& context, const catalog::Inventory& inventory,
                       const catalog::Timeline& timeline, int64_t revision);
+
+// Whether the cluster at the endpoints has had the state in which a snapshot or segment ends. None
+// where it cannot tell: it has no quorum or another id, or has compacted that revision.
+std::optional<bool> ClusterHasEndOf(const Context& context, const catalog::Inventory& inventory,
+                                    const catalog::Object& object);
 
 }  // namespace ops

@@ -155,10 +155,10 @@ absl::StatusOr<catalog::Found> FindAtTime(const Context& context,
 // unless the current one may still reach it. Forks compares that with the others.
 absl::StatusOr<catalog::Found> FindInAnyTimeline(const Context& context,
                                                  const catalog::Inventory& inventory,
-                                                 int64_t revision) {
+                                                 int64_t revision, bool has_digest) {
   auto found = catalog::Find(inventory, revision);
-  const bool alarm = catalog::FindAlarm(inventory).has_value();
-  if (found.ok() && (!alarm || std::holds_alternative<catalog::RestorePoint>(*found))) return found;
+  const bool any = has_digest || catalog::FindAlarm(inventory).has_value();
+  if (found.ok() && (!any || std::holds_alternative<catalog::RestorePoint>(*found))) return found;
   const std::vector<catalog::TimelineWindows> all = catalog::FindWindows(inventory);
   std::vector<catalog::Timeline> holders;
   std::vector<std::string> choices;
@@ -173,7 +173,7 @@ absl::StatusOr<catalog::Found> FindInAnyTimeline(const Context& context,
 
   const bool before_current =
       all.back().windows.empty() || revision < all.back().windows.front().first_revision;
-  if (before_current || alarm) {
+  if (before_current || any) {
     context.messages.Warn(fmt::format("revision {} is taken from the earlier timeline {}", revision,
                                       holders.back().Name()));
     return catalog::Find(inventory, revision, holders.back());
@@ -315,7 +315,7 @@ absl::StatusOr<catalog::RestorePoint> PointOfRevision(
   const catalog::Inventory& inventory = backups.inventory();
   const auto* revision = std::get_if<int64_t>(&target);
   const auto found = revision != nullptr && !timeline.has_value()
-                         ? FindInAnyTimeline(context, inventory, *revision)
+                         ? FindInAnyTimeline(context, inventory, *revision, choice.state != 0)
                          : catalog::Find(inventory, target, timeline);
   ASSIGN_OR_RETURN(catalog::RestorePoint point, PointOrFailure(found, inventory, target, timeline));
   const bool for_drill = choice.unproven == Unproven::kSkip;
@@ -369,6 +369,9 @@ Choice ChoiceOf(const PointRequest& request) {
 
 absl::StatusOr<catalog::Target> ParseRangeEnd(const Context& context, const std::string& typed,
                                               const char* flag) {
+  if (TypedState(typed) != 0) {
+    return Failure(kUsage, fmt::format("{} takes no digest: give a time or a revision", flag));
+  }
   const bool number = typed.find_first_not_of("0123456789") == std::string::npos;
   if (const auto ago = config::ParseDuration(typed); ago.has_value() && !number) {
     return catalog::Target(context.env.clock.Wall() - *ago);
@@ -401,6 +404,8 @@ absl::StatusOr<catalog::RestorePoint> FindPoint(const Context& context, const Ba
                                                 const Choice& choice) {
   const catalog::Inventory& inventory = backups.inventory();
   if (std::holds_alternative<catalog::Latest>(target) && !timeline.has_value()) {
+    if (choice.unproven != Unproven::kSkip)
+      RETURN_IF_ERROR(Forks(context, backups).CheckNoCloneCompetes());
     if (const auto alarm = catalog::FindAlarm(inventory)) return RefuseLatest(context, *alarm);
     RETURN_IF_ERROR(RefuseLatestOfCopy(context, inventory));
   }
@@ -418,8 +423,10 @@ absl::StatusOr<catalog::RestorePoint> FindPoint(const Context& context, const Ba
   ASSIGN_OR_RETURN(const catalog::Target target, ParseTarget(context, request));
   ASSIGN_OR_RETURN(const std::optional<catalog::Timeline> timeline,
                    ParseTimeline(request.timeline));
+  Context asking = context;
+  if (request.command_for_point) asking.command_for_point = request.command_for_point;
   ASSIGN_OR_RETURN(catalog::RestorePoint point,
-                   FindPoint(context, backups, target, timeline, ChoiceOf(request)));
+                   FindPoint(asking, backups, target, timeline, ChoiceOf(request)));
   NoteErrorBar(context, point);
   return point;
 }

@@ -34,6 +34,8 @@ struct PointRequest {
   std::string flag;           // where `at` was typed, such as "--to", for error messages
   Unproven unproven = Unproven::kRefuse;
   AskUnproven ask = {};
+  // Takes the place of Context::command_for_point, in a command that has several points.
+  std::function<std::string(const catalog::GoodPoint&)> command_for_point = {};
 };
 
 // What a person has decided beside the target.

@@ -21,6 +21,7 @@ class Tracer {
       : states_(states), recordings_(catalog::RecordingsOf(parts)), point_(*point) {}
 
   bool Reach(int64_t revision, uint64_t state, uint64_t only_run) {
+    std::vector<const Recording*> without_digest;  // they may be of any history
     for (const Recording& one : recordings_) {
       if (!one.Spans(revision) || (only_run != 0 && one.front().run != only_run)) continue;
       if (one.IsSnapshot()) {
@@ -28,14 +29,20 @@ class Tracer {
         point_.base = &one.front();
         return true;
       }
-      if (revision == one.first || StatesDiffer(states_.At(one, revision), state)) continue;
-      if (tried_.emplace(&one, revision).second && ReachBy(one, revision)) return true;
+      if (revision == one.first) continue;
+      if (const uint64_t recorded = states_.At(one, revision); recorded == 0) {
+        without_digest.push_back(&one);
+      } else if (!StatesDiffer(recorded, state) && ReachBy(one, revision)) {
+        return true;
+      }
     }
-    return false;
+    return std::ranges::any_of(without_digest,
+                               [&](const Recording* run) { return ReachBy(*run, revision); });
   }
 
  private:
   bool ReachBy(const Recording& run, int64_t revision) {
+    if (!tried_.emplace(&run, revision).second) return false;
     const auto fits = [&](const Recording& one) {
       return one.IsSnapshot() && run.first <= one.last && one.last < revision &&
              !StatesDiffer(one.front().state, states_.At(run, one.last));
