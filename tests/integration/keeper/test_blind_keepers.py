@@ -33,6 +33,8 @@ def test_a_member_that_lags_at_the_first_start_is_no_rollback(new_cluster, new_k
     stale, blind, seeing = keepers_of_a_stale_member_and_the_leader(cluster, new_keeper)
     refused = blind.fails(UNREACHABLE, "backup").err
     assert any(f"{member.url} has a quorum" in refused for member in cluster.nodes), refused
+    status = blind.fails(UNPROVEN, "status", "--check").out
+    assert "has a quorum" in status and "recover" not in status, status
     assert exported_keys(seeing)[0] == {"/old", "/new"}
 
     cluster.heal()

@@ -30,7 +30,12 @@ absl::StatusOr<capture::HistoryMark> AskCluster(repository::Environment env,
     *opened = *std::move(made);
   }
   (*opened)->Expect(expected);
-  return (*opened)->Now(kAskClusterTimeout);
+  absl::StatusOr<capture::HistoryMark> now = (*opened)->Now(kAskClusterTimeout);
+  // A survey calls only the voters that are known from before.
+  if (!now.ok() || now->quorum || !expected.accepted.members.empty()) return now;
+  const std::string url = (*opened)->QuorumBeside(*now, kAskClusterTimeout);
+  if (url.empty()) return now;
+  return absl::AbortedError("the endpoints lag or are cut off, while " + url + " has a quorum");
 }
 
 StoreSummary SummarizeStores(const repository::Repository& stored) {

@@ -277,6 +277,8 @@ void JudgeVerification(const config::Cluster& cluster, const Evidence& evidence,
 
 // A member that refuses the keeper is running, so `recover` would be the wrong advice.
 Risk RiskOfNoResponse(const config::Cluster& cluster, const absl::Status& why) {
+  if (absl::IsAborted(why))  // see AskCluster
+    return {RiskKind::kClusterSilent, std::string(base::Message(why)), "add that to `endpoints`"};
   // etcd reports a wrong password as InvalidArgument.
   if (!absl::IsInvalidArgument(why) && !absl::IsUnauthenticated(why) &&
       !absl::IsPermissionDenied(why)) {
