@@ -4,6 +4,7 @@
 
 #include <algorithm>
 #include <array>
+#include <iterator>
 #include <map>
 #include <optional>
 #include <set>
@@ -439,6 +440,9 @@ void Retainer::KeepBundlesWhole(const HostBundles& host) {
     if (IsKept(bundle)) kept = bundle;
     previous = bundle;
   }
+  if (previous == nullptr || *previous->writer == *host.all.back()->writer) return;
+  Keep(*std::next(std::ranges::find(host.all, previous)),
+       "shows that the later incomplete bundles are of the same host");
 }
 
 // On an idle cluster the window's first revision is also that of much older snapshots.

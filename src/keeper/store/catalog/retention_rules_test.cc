@@ -316,6 +316,15 @@ TEST(RetentionRules, BundlesStayThatWereInForceDuringTheWindow) {
   EXPECT_THAT(outcome.why.at("f"), HasSubstr("the newest bundle"));
 }
 
+TEST(RetentionRules, AnIncompleteBundleStaysSoAlthoughEachHasAnotherWriter) {
+  std::vector<Object> objects = {
+      WrittenBy("a", Bundle("whole", 0, {})), WrittenBy("b", Incomplete(Bundle("link", 10, {}, 5))),
+      WrittenBy("c", Bundle("between", 20, {}, 5)), WrittenBy("d", Bundle("newest", 30, {}, 5))};
+  EXPECT_EQ(Retained(objects).deleted, "between");
+  objects.erase(objects.begin() + 2);
+  EXPECT_EQ(BundleRisks(Of(objects), nullptr, At(kHour), {}).size(), 1u);
+}
+
 TEST(RetentionRules, ABundleStaysWithAKeptSnapshotOrAPinnedSegment) {
   const auto deleted = [](const Object& point) {
     return Retained({NumberedBundle(1, 50), point, NumberedBundle(2, 300), LastSnapshot()}).deleted;
