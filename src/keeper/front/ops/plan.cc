@@ -19,6 +19,7 @@
 #include "ops/command_target.h"
 #include "ops/host.h"
 #include "ops/import.h"
+#include "ops/live_state.h"
 #include "ops/recover_stores.h"
 #include "ops/remains.h"
 #include "ops/survey.h"
@@ -261,6 +262,12 @@ absl::StatusOr<Recovery> MakeRecovery(const Context& context, const PlanRequest&
   const restore::Live live = LiveOf(survey.view);
   const int64_t safe = restore::SafeRevision(inventory, context.env.clock.Wall(), live);
 
+  restore::Loss loss = restore::CountLoss(inventory, point, live);
+  if (loss.exact && loss.revisions == 0 &&
+      !HasBackedUpState(context, inventory, point.timeline, point.revision)) {
+    loss = restore::CountLoss(inventory, point, {});
+  }
+
   Recovery recovery{
       .particulars = {.access = RunbookAccess(context, point),
                       .restoration = {.cluster = context.cluster.name,
@@ -274,7 +281,7 @@ absl::StatusOr<Recovery> MakeRecovery(const Context& context, const PlanRequest&
                       .bundles = BundlesForPoint(fetcher, backups, point)},
       .seen = point.seen.to,
       .snapshot_time = point.base->last_seen.to,
-      .loss = restore::CountLoss(inventory, point, live),
+      .loss = loss,
       .bytes_to_fetch = materials.bytes_to_fetch,
       .proof_revision = point.proven == nullptr ? 0 : point.proof.to};
 
