@@ -5,6 +5,7 @@ import os
 import pwd
 import signal
 import subprocess
+import time
 from collections.abc import Callable, Iterator
 from pathlib import Path
 from typing import Any
@@ -116,3 +117,22 @@ def test_a_heartbeat_that_is_refused_with_status_200_has_failed(body: str, logge
     r.keeper.configure(cluster_more=f"heartbeat_url_file: {url}")
     r.keeper.start()
     wait_for("the warning", lambda: logged in r.keeper.log())
+
+
+@pytest.mark.slow
+def test_the_heartbeat_comes_often_enough_for_a_receiver_that_allows_61_seconds(new_rig: NewRig, cleanup: contextlib.ExitStack) -> None:
+    calls: list[float] = []
+
+    def note(_: object) -> fake_s3.Response:
+        calls.append(time.monotonic())
+        return fake_s3.Response(200)
+
+    receiver = cleanup.enter_context(contextlib.closing(fake_s3.LoopbackServer(note)))
+    r = new_rig("engram")
+    url = r.folder / "url"
+    url.touch(0o600)
+    url.write_text(receiver.url)
+    r.keeper.configure(cluster_more=f"heartbeat_url_file: {url}")
+    r.keeper.start()
+    wait_for("two calls", lambda: len(calls) >= 2, seconds=120)
+    assert calls[1] - calls[0] < 59

@@ -4,6 +4,7 @@ import ctypes
 import hashlib
 import json
 import shutil
+import subprocess
 import time
 from collections.abc import Callable
 from pathlib import Path
@@ -86,6 +87,9 @@ def test_snapshots_and_segments_have_the_digest_of_the_member(new_rig: NewRig, s
     for o in proven:
         assert o["state"] == digest_of(client, o["last_revision"]), o
     assert segments[-1]["state_before"] == digest_of(client, segments[-1]["first_revision"] - 1)
+    printed = r.keeper.ok("restore", "--data-dir", str(r.folder / "restored")).out
+    assert [line for line in printed.splitlines() if line.startswith("proof")] == [
+        f"proof      matches at rev {segments[-1]['last_revision']} (digest {segments[-1]['state']} of all keys)"]
 
 
 def test_a_lease_keeps_its_time_to_live_if_the_member_dies_before_the_segment_closes(new_rig: NewRig) -> None:
@@ -114,6 +118,23 @@ def test_a_lease_that_ended_while_the_keeper_was_down_does_not_come_back_for_an_
     assert int(restored.call("/v3/lease/timetolive", {"ID": str(lease)}).get("grantedTTL", 0)) <= time.time() - began + 2
 
 
+@pytest.mark.parametrize("first_in", ["the snapshot", "the archive"])
+def test_a_lease_id_that_is_granted_again_has_its_new_time_to_live(new_rig: NewRig, first_in: str) -> None:
+    r = new_rig("engram", segment=2)
+    if first_in == "the archive":
+        r.keeper.start().stored()
+    first = r.client.put("/lock", "first", r.client.grant(3600, 7))
+    if first_in == "the snapshot":
+        r.keeper.start().stored()
+    r.keeper.archived(r.client.put("/other", "v"))
+    r.client.call("/v3/lease/revoke", {"ID": "7"})
+    second = r.client.put("/lock", "second", r.client.grant(600, 7))
+    r.keeper.archived(second)
+    for revision, ttl in ((first, "3600"), (second, "600")):
+        restored = r.on(r.keeper.restore(revision, ttl)[0]).client()
+        assert restored.call("/v3/lease/timetolive", {"ID": "7"})["grantedTTL"] == ttl
+
+
 def test_only_the_prefixes_of_kubernetes_are_stored_in_the_clear(new_rig: NewRig) -> None:
     r = new_rig("engram")
     put_all(r.client, [f"/registry/pods/{i}" for i in range(40)] + [f"/sessions/SECRET/{i}" for i in range(12)] + ["SECRET/user"])
@@ -122,6 +143,21 @@ def test_only_the_prefixes_of_kubernetes_are_stored_in_the_clear(new_rig: NewRig
     assert "all 12 keys are gone" in r.keeper.fails(rig.UNPROVEN, "backup").err
     stored = b"".join(path.read_bytes() for path in r.keeper.objects())
     assert b"/registry/pods/" in stored and b"SECRET" not in stored and b"sessions" not in stored
+
+
+def test_the_public_hash_of_a_segment_has_a_salt_of_its_own(new_rig: NewRig) -> None:
+    r = new_rig("engram")
+    r.keeper.start().stored()
+    for _ in range(2):
+        r.keeper.archived(r.client.put("pin", "1234"))
+    salts = set()
+    for described in manifests(r.keeper, "segment"):
+        sealed = subprocess.check_output([rig.tool("age"), "-d", "-i", r.keeper.identity, r.keeper.store() / described["name"]])
+        plain = subprocess.check_output([rig.tool("zstd"), "-d"], input=sealed)
+        assert hashlib.sha256(plain).hexdigest() == described["plain_sha256"]
+        text = subprocess.check_output([rig.tool("protoc"), "--decode=engramkeeper.Segment", "proto/keeper.proto"], input=plain, cwd=rig.ROOT)
+        salts |= {line for line in text.splitlines() if line.strip().startswith(b"salt:")}
+    assert len(salts) == 2
 
 
 def test_keys_that_are_not_text_raise_no_alarm(new_rig: NewRig) -> None:
@@ -266,6 +302,7 @@ def test_a_cluster_with_the_backed_up_revision_and_other_data_is_not_taken_for_u
     r.keeper.ok("backup")
     assert r.keeper.ok("get", "a", "--at", "now").out.strip() == "backed up"
     assert r.keeper.restore("latest", "before")[1]["loss_exact"] and r.keeper.json("drill", "run")["rpo_seconds"] == 0
+    assert r.keeper.json("plan")["loss_exact"]
 
     r.replace(image)
     assert r.client.put("a", "other") == revision
@@ -273,6 +310,7 @@ def test_a_cluster_with_the_backed_up_revision_and_other_data_is_not_taken_for_u
         r.client.grant(600)
     assert "other data at revision" in r.keeper.fails(rig.HOLE, "get", "a", "--at", "now").err
     assert not r.keeper.restore("latest", "after")[1]["loss_exact"] and r.keeper.json("drill", "run")["rpo_seconds"] > 0
+    assert not r.keeper.json("plan")["loss_exact"]
 
 
 @pytest.mark.parametrize("removed", [".", "clusters/prod/spool"])

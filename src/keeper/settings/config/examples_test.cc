@@ -39,6 +39,10 @@ TEST(Examples, TheFleetLoadsOnceItsKeysAreReplaced) {
   EXPECT_EQ(loaded.config.clusters[1].stores.size(), 2u);
   EXPECT_EQ(loaded.config.clusters[2].policy.like, "staging");
   EXPECT_TRUE(loaded.config.clusters[2].policy.archive());
+  for (const Cluster& cluster : loaded.config.clusters) {
+    EXPECT_GT(cluster.verify.every, Duration(0)) << cluster.name;
+    EXPECT_GT(cluster.drill.every, Duration(0)) << cluster.name;
+  }
 }
 
 TEST(Examples, EveryAlertSaysWhatToDo) {
