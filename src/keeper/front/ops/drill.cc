@@ -51,7 +51,7 @@ catalog::Object ObjectOfReport(const drill::Report& report, const agent::SetUp& 
 // Stores one form of a report.
 absl::Status PutReport(const Backups& backups, const drill::Report& report,
                        const std::string& writer, const std::string& name, const std::string& bytes,
-                       const agent::SetUp& tested = {}) {
+                       const agent::SetUp& tested) {
   catalog::Object object = ObjectOfReport(report, tested);
   object.name = name;
   object.writer = writer;
@@ -149,7 +149,8 @@ absl::StatusOr<std::string> StoreReport(const Context& context, const Backups& b
                   context.env.random.Next() & 0xffffffff);
   std::string name = stem + ".json";
   RETURN_IF_ERROR(PutReport(backups, report, writer, name, drill::ReportJson(report), tested));
-  RETURN_IF_ERROR(PutReport(backups, report, writer, stem + ".html", drill::ReportHtml(report)));
+  RETURN_IF_ERROR(
+      PutReport(backups, report, writer, stem + ".html", drill::ReportHtml(report), tested));
   if (!report.Passed()) return name;
 
   const ledger::Proven proven{.name = snapshot.name,
