@@ -302,7 +302,7 @@ def test_a_cluster_with_the_backed_up_revision_and_other_data_is_not_taken_for_u
     r.keeper.ok("backup")
     assert r.keeper.ok("get", "a", "--at", "now").out.strip() == "backed up"
     assert r.keeper.restore("latest", "before")[1]["loss_exact"] and r.keeper.json("drill", "run")["rpo_seconds"] == 0
-    assert r.keeper.json("plan")["loss_exact"]
+    assert r.keeper.json("plan", "--to", str(revision))["loss_exact"]
 
     r.replace(image)
     assert r.client.put("a", "other") == revision
@@ -310,7 +310,7 @@ def test_a_cluster_with_the_backed_up_revision_and_other_data_is_not_taken_for_u
         r.client.grant(600)
     assert "other data at revision" in r.keeper.fails(rig.HOLE, "get", "a", "--at", "now").err
     assert not r.keeper.restore("latest", "after")[1]["loss_exact"] and r.keeper.json("drill", "run")["rpo_seconds"] > 0
-    assert not r.keeper.json("plan")["loss_exact"]
+    assert not r.keeper.json("plan", "--to", str(revision))["loss_exact"]
 
 
 @pytest.mark.parametrize("removed", [".", "clusters/prod/spool"])
