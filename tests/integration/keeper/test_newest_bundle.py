@@ -138,6 +138,18 @@ def test_after_the_real_cluster_has_returned_without_a_daemon(new_rig):
 
 
 @pytest.mark.slow
+def test_a_file_that_changes_all_the_time_does_not_hold_other_changes_back(new_rig):
+    def renew():
+        node.manifest.with_name("client.conf").write_text(f"kind: Config\ncurrent-context: c{time.time_ns()}\n")
+
+    node = Node(new_rig("engram"))
+    renew()
+    node.set_image("new")
+    wait_for("the new manifest", lambda: extracted(node.keeper, node.manifest.name) == [node.manifest.read_text()] or renew() or time.sleep(1),
+             seconds=90)
+
+
+@pytest.mark.slow
 def test_a_manifest_that_is_moved_away_for_a_restore_stays_bundled(new_rig, tmp_path):
     node = Node(new_rig("engram"))
     scheduler = node.add_scheduler()

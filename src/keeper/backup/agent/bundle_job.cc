@@ -24,6 +24,8 @@ constexpr base::Duration kBundleRetryAfter = std::chrono::seconds(10);
 // Between two looks at the files: at least this, and so many times the CPU time of the last.
 constexpr base::Duration kLookAtFilesEvery = std::chrono::seconds(5);
 constexpr int kLookAtFilesFactor = 500;
+// A changed file waits at most so long for the others to stop changing.
+constexpr base::Duration kFilesSettleWithin = std::chrono::seconds(20);
 constexpr size_t kLackBytesMax = 512;
 
 // With its configuration, a rebuilt host needs the files that this names for the cluster, and no
@@ -124,13 +126,30 @@ bool BundleJob::FilesHaveNews() {
   if (!last_->strain.empty() && next.strain.empty()) return true;
 
   // Not halfway through a renewal, nor while manifests are moved away to restart their pods.
-  const bool settled = std::exchange(seen_setup_, *setup) == *setup;
+  const bool settled = HasChangeThatLasts(*setup, began) || seen_setup_ == *setup;
+  seen_setup_ = *setup;
   if (!next.strain.empty() || catalog::HasShrunk(next, *last_)) return false;
   // A deletion alone is no news: it may be the mistake that the last bundle has to undo.
   const bool changed =
       !std::ranges::includes(last_setup_, *setup) || catalog::HasShrunk(*last_, next);
   if (changed && !settled) look_at_ = began + kLookAtFilesEvery;
   return changed && settled;
+}
+
+bool BundleJob::HasChangeThatLasts(const bundle::Digests& setup, base::Duration now) {
+  const auto has = [](const bundle::Digests& digests, const auto& file) {
+    const auto found = digests.find(file.first);
+    return found != digests.end() && found->second == file.second;
+  };
+  std::map<std::string, base::Duration> since;
+  bool lasts = false;
+  for (const auto& file : setup) {
+    const base::Duration at = has(seen_setup_, file) ? seen_since_.at(file.first) : now;
+    since[file.first] = at;
+    lasts = lasts || (!has(last_setup_, file) && now - at >= kFilesSettleWithin);
+  }
+  seen_since_ = std::move(since);
+  return lasts;
 }
 
 absl::StatusOr<BundleResult> BundleJob::Take() {

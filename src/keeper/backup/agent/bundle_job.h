@@ -6,6 +6,7 @@
 #include <atomic>
 #include <cstdint>
 #include <functional>
+#include <map>
 #include <optional>
 #include <set>
 #include <string>
@@ -38,6 +39,8 @@ class BundleJob {
  private:
   absl::StatusOr<BundleResult> TakeLocked();
   bool FilesHaveNews();
+  bool HasChangeThatLasts(const bundle::Digests& setup, base::Duration now)
+      ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
   void Log(const absl::StatusOr<BundleResult>& result) const;
 
   const Context& context_;
@@ -49,6 +52,7 @@ class BundleJob {
   base::Duration look_at_{0};
   std::set<std::string> looked_for_;
   bundle::Digests seen_setup_;
+  std::map<std::string, base::Duration> seen_since_;  // by path, for the digests in `seen_setup_`
 
   base::Mutex taking_mutex_;  // held while one is taken
   mutable base::Mutex mutex_;
