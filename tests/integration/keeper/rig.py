@@ -60,6 +60,13 @@ def tool(name):
     return path
 
 
+def encrypted(key_name, secret, iv=bytes(16)):
+    """A Secret as kube-apiserver stores it with aescbc. `secret` is in base64, as in its configuration."""
+    key = base64.b64decode(secret)
+    command = [tool("openssl"), "enc", f"-aes-{8 * len(key)}-cbc", "-K", key.hex(), "-iv", iv.hex()]
+    return f"k8s:enc:aescbc:v1:{key_name}:".encode() + iv + subprocess.check_output(command, input=b'{"kind": "Secret"}')
+
+
 # --- clusters and their clients ---
 
 class Tls:

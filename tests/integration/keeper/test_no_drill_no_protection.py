@@ -9,7 +9,7 @@ from typing import Any
 
 import pytest
 from engram_testing import wait_for
-from rig import ENGRAM, KEEPER, KEY, UNPROVEN, Keeper, Rig
+from rig import ENGRAM, KEEPER, KEY, UNPROVEN, Keeper, Rig, encrypted
 from test_backup_loss import add_store, shift_clock
 
 NewRig = Callable[..., Rig]
@@ -130,6 +130,26 @@ def test_encrypted_values_need_their_key_in_a_bundle_or_a_persons_word(r: Rig) -
     keeper.configure(cluster_more="encryption_key_elsewhere: true")
     assert phases(keeper)["decryption configuration"] == "not checked: the key is kept elsewhere"
     assert "key kept elsewhere" in keeper.ok("status", "--check").out
+
+
+def test_a_bundled_key_with_the_right_name_and_another_secret_is_no_protection(r: Rig) -> None:
+    config, ours, theirs = r.folder / "encryption.json", "A" * 43 + "=", "B" * 42 + "A="
+
+    def bundle(secret: str) -> None:
+        providers = [{"aescbc": {"keys": [{"name": "key1", "secret": secret}]}}]
+        config.write_text(json.dumps({"kind": "EncryptionConfiguration", "resources": [{"resources": ["secrets"], "providers": providers}]}))
+        r.keeper.ok("bundle", "take")
+
+    r.keeper.configure(cluster_more=f"bundle: {{paths: [{config}]}}")
+    r.client.put(SECRET, encrypted("key1", ours))
+    bundle(theirs)
+    r.keeper.ok("backup")
+    failed = r.keeper.fails(UNPROVEN, "drill", "run").out
+    assert "the secret of k8s:enc:aescbc:v1:key1: does not decrypt 1 value" in failed and SECRET not in failed
+    r.keeper.fails(UNPROVEN, "status", "--check")
+    bundle(ours)
+    r.keeper.ok("drill", "run")
+    r.keeper.ok("status", "--check")
 
 
 @pytest.mark.skipif(os.geteuid() != 0, reason="mounting needs root")

@@ -13,7 +13,7 @@ import pytest
 from bucket_rig import isolated_environment
 from engram_testing import ENGRAM
 from fake_s3 import SECRET_KEY, error
-from rig import KEEPER, OK, UNREACHABLE, USAGE, revision_of, wait_for
+from rig import KEEPER, OK, UNREACHABLE, USAGE, encrypted, revision_of, wait_for
 
 
 def use_s3(keeper, s3, tmp_path, **more):
@@ -31,7 +31,7 @@ def test_a_key_name_with_colons_is_found_in_the_bundle(member, keeper, tmp_path)
         config.write_text(json.dumps({"kind": "EncryptionConfiguration", "resources": resources}))
 
     prefix = "k8s:enc:aescbc:v1:aescbckey-2026-12-10T22:54:38Z:"
-    member.put("/registry/secrets/default/a", prefix + "x:" + "y" * 46)
+    member.put("/registry/secrets/default/a", encrypted("aescbckey-2026-12-10T22:54:38Z", "A" * 43 + "=", iv=b"x:" + b"y" * 14))
     configure_key("aescbckey-2026-12-10T22:54:38Z")
     keeper.ok("bundle", "take")
     assert keeper.json("describe", keeper.json("backup")["name"])["encryptions"] == [prefix]

@@ -13,7 +13,7 @@ from typing import Any
 import pytest
 from engram_testing import ENGRAM, free_port, wait_for
 from harness.ssh_hosts import MANIFESTS, PKI, Host, Plane, pod
-from rig import UNPROVEN, UNREACHABLE, UNSAFE
+from rig import UNPROVEN, UNREACHABLE, UNSAFE, encrypted
 from test_full_disks import MIB, fill_cluster, small_disk  # noqa: F401
 from test_nodes import Node
 from test_recover import check_whole, hold, move
@@ -236,7 +236,7 @@ def test_a_repeated_init_keeps_the_recovery_identity_that_was_moved_away(new_rig
 
 def test_init_beside_an_external_etcd_says_how_the_keys_of_secrets_get_backed_up(new_rig: Callable[..., Any]) -> None:
     rig = new_rig("engram", segment=0)
-    rig.client.put("/registry/secrets/a/b", "k8s:enc:aescbc:v1:k:data")
+    rig.client.put("/registry/secrets/a/b", encrypted("k", "a" * 32))
     external, node = Node(rig, "external"), Node(rig, "node")
     first = external.plain("init", "--dir", external.dir, "--endpoints", rig.member.url, "--store", external.disk, "-o", "json")
     assert "run the join command on a control plane node" in first.out

@@ -14,7 +14,7 @@ from engram_testing import BIN, wait_for
 from fake_s3 import LoopbackServer, Response
 from harness.db_file import without_checksums
 from harness.ssh_hosts import HERE, Plane
-from rig import UNPROVEN
+from rig import UNPROVEN, encrypted
 from test_backup_loss import add_store, shift_clock
 from test_dashboard_overview import dashboard
 from test_several_keepers import second_keeper
@@ -230,7 +230,7 @@ def test_bundle_has_a_certificate_that_no_recovery_could_renew(r):
 def test_bundle_lacks_the_key(r):
     providers = [{"aescbc": {"keys": [{"name": "k", "secret": "A" * 43 + "="}]}}]
     (r.folder / "keys.json").write_text(json.dumps({"kind": "EncryptionConfiguration", "resources": [{"resources": ["secrets"], "providers": providers}]}))
-    r.client.put("/registry/secrets/default/a", "k8s:enc:aescbc:v1:k:" + "y" * 48)
+    r.client.put("/registry/secrets/default/a", encrypted("k", "A" * 43 + "="))
     r.keeper.configure(cluster_more=f"bundle: {{paths: [{r.keeper.config}]}}")
     r.keeper.run("backup")
     follow(r.keeper, "no bundle has the key", "add the encryption configuration to `bundle.paths`",

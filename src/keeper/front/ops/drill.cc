@@ -17,6 +17,7 @@
 #include "catalog/reach.h"
 #include "catalog/windows.h"
 #include "drill/drill.h"
+#include "kube/decrypter.h"
 #include "ledger/copies.h"
 #include "ledger/log.h"
 #include "maintenance/scratch.h"
@@ -197,6 +198,14 @@ absl::StatusOr<catalog::RestorePoint> FindDrillPoint(const Context& context, con
   return FindPoint(context, backups, revision, timeline, {.unproven = Unproven::kSkip});
 }
 
+absl::StatusOr<drill::TryKeys> LoadKeysForDrill(std::string_view config) {
+  const auto decrypter = std::make_shared<kube::Decrypter>();
+  RETURN_IF_ERROR(decrypter->AddConfig(config));
+  return drill::TryKeys([decrypter](std::string_view key, std::string_view value) {
+    return kube::IsEncrypted(value) ? decrypter->Decrypt(key, value).status() : absl::OkStatus();
+  });
+}
+
 drill::Options DrillOptions(const config::Cluster& cluster, const DrillRequest& request) {
   const config::Drill& configured = cluster.drill;
   return {.cluster = cluster.name,
@@ -212,7 +221,8 @@ drill::Options DrillOptions(const config::Cluster& cluster, const DrillRequest& 
           .bundle_expected = !cluster.bundle.paths.empty(),
           .endpoints = cluster.endpoints,
           .encryption_config_file = AbsolutePath(request.encryption_config_file),
-          .encryption_key_elsewhere = cluster.encryption_key_elsewhere};
+          .encryption_key_elsewhere = cluster.encryption_key_elsewhere,
+          .load_keys = LoadKeysForDrill};
 }
 
 // What a flag names is started. Of the configuration's programs, those are left out that could not

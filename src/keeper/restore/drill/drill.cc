@@ -198,6 +198,10 @@ class Drill {
     return absl::OkStatus();
   }
 
+  absl::Status VisitKeys(KeyVisitor visit) {
+    return server_ != nullptr ? VisitServedKeys(visit) : VisitKeysOfFile(visit);
+  }
+
   // Also finds the known keys, and how values are encrypted.
   absl::StatusOr<std::string> CheckCounts() {
     std::map<std::string, uint64_t> counts;
@@ -210,7 +214,7 @@ class Drill {
       if (const auto known = unseen_keys_.find(key); known != unseen_keys_.end())
         unseen_keys_.erase(known);
     };
-    RETURN_IF_ERROR(server_ != nullptr ? VisitServedKeys(count) : VisitKeysOfFile(count));
+    RETURN_IF_ERROR(VisitKeys(count));
     // The manifest states the counts of the full; with changes on top only their order can be told.
     const catalog::Object& base = plan_.materials.base;
     if (base.last_revision != point_.revision) {
@@ -328,12 +332,33 @@ class Drill {
       if (finding.level == bundle::Finding::Level::kFailed)
         return absl::DataLossError(finding.text);
     }
+    RETURN_IF_ERROR(TrySecrets());
     std::string text = fmt::format("{}: present", names);
     for (const bundle::KmsPlugin& plugin : report.kms) {
       if (plugin.key_id.empty()) continue;
       text += fmt::format("; KMS provider `{}` responds, with key {}", plugin.name, plugin.key_id);
     }
     return text;
+  }
+
+  // A key of the right name may have another secret: most clusters call theirs `key1`. The report
+  // is stored in the clear, so it names no value.
+  absl::Status TrySecrets() {
+    ASSIGN_OR_RETURN(const std::string config, base::ReadFile(files_, encryption_config_));
+    ASSIGN_OR_RETURN(const TryKeys try_keys, options_.load_keys(config));
+    std::set<std::string> wrong;
+    uint64_t values = 0;
+    RETURN_IF_ERROR(VisitKeys([&](std::string_view key, std::string_view value) {
+      if (value.starts_with("k8s:enc:kms:") || !absl::IsPermissionDenied(try_keys(key, value)))
+        return;
+      ++values;
+      text::AddEncryptionPrefix(value, &wrong);
+    }));
+    if (values == 0) return absl::OkStatus();
+    return base::MakeStatus(absl::StatusCode::kDataLoss,
+                            "the secret of {} does not decrypt {}: is this another cluster's "
+                            "encryption configuration, or was the secret replaced?",
+                            fmt::join(wrong, ", "), text::Counted(values, "value"));
   }
 
   // The file that was given, or the one in the bundle, put into the scratch folder; empty: none.

@@ -5,6 +5,7 @@
 #include <functional>
 #include <optional>
 #include <string>
+#include <string_view>
 #include <vector>
 
 #include "absl/status/statusor.h"
@@ -18,6 +19,9 @@
 #include "repository/fetch.h"
 
 namespace drill {
+
+// Tries an encryption configuration on a stored value. PermissionDenied: its key is wrong.
+using TryKeys = std::function<absl::Status(std::string_view key, std::string_view value)>;
 
 struct Options {
   std::string cluster;
@@ -43,6 +47,8 @@ struct Options {
   // For the kube-apiserver, instead of the one in the bundle.
   std::string encryption_config_file;
   bool encryption_key_elsewhere = false;  // so the lack of it is no fault
+  // Required. Reads the text of an encryption configuration.
+  std::function<absl::StatusOr<TryKeys>(std::string_view config)> load_keys;
 };
 
 // An error says that the drill could not be carried out at all; what went wrong in it is in the
