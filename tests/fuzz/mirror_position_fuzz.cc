@@ -1,5 +1,5 @@
 // Arbitrary bytes as the position that make-mirror keeps in its destination. One that is accepted
-// survives being written and read again, and claims no further revision by that.
+// survives being written and read again.
 #include <cstddef>
 #include <cstdint>
 #include <string>
@@ -11,10 +11,7 @@
 extern "C" int LLVMFuzzerTestOneInput(const uint8_t* data, size_t size) {
   engramctl::MirrorPosition position;
   if (!engramctl::ParsePosition({reinterpret_cast<const char*>(data), size}, &position)) return 0;
-  CHECK(position.revision > 0 && !position.written.Has(0));
-  // As a mirror does with the revision of the position's key.
-  position.written.Add(position.written.cluster_id, position.revision);
-  CHECK(position.written.Has(position.revision));
+  CHECK(position.revision > 0);
 
   const std::string text = engramctl::FormatPosition(position);
   engramctl::MirrorPosition again;

@@ -2,10 +2,11 @@
 
 #include <fmt/format.h>
 
-#include <algorithm>
 #include <memory>
 #include <utility>
 
+#include "absl/functional/function_ref.h"
+#include "base/sha256.h"
 #include "base/status.h"
 #include "client/watch.h"
 #include "kv_requests.h"
@@ -18,6 +19,7 @@ namespace {
 
 constexpr int64_t kPageKeys = 1000;
 constexpr size_t kOpOverheadBytes = 8;
+constexpr base::Duration kCompactionToldWithin = std::chrono::minutes(1);
 constexpr std::string_view kPositionName("\0engram-mirror/", 15);
 
 bool IsPositionKey(std::string_view key) {
@@ -34,10 +36,9 @@ bool IsTooLarge(const absl::Status& status) {
          (absl::IsResourceExhausted(status) && !base::Message(status).starts_with("etcdserver: "));
 }
 
-// Calls `page` for each page of the keys under `prefix` as of one revision, which it returns.
-template <typename Page>
-absl::StatusOr<int64_t> Scan(client::Client& client, std::string_view prefix, int64_t revision,
-                             const Page& page) {
+// Calls `each` for the keys under `prefix` as of one revision (0: the newest), except positions.
+absl::Status Scan(client::Client& client, std::string_view prefix, int64_t revision,
+                  absl::FunctionRef<absl::Status(const mvccpb::KeyValue&)> each) {
   const KeyRange range = PrefixRange(prefix);
   pb::RangeRequest request;
   request.set_key(range.key);
@@ -47,204 +48,185 @@ absl::StatusOr<int64_t> Scan(client::Client& client, std::string_view prefix, in
   for (;;) {
     ASSIGN_OR_RETURN(const pb::RangeResponse response, client.Call(client::kRange, request));
     if (request.revision() == 0) request.set_revision(response.header().revision());
-    RETURN_IF_ERROR(page(response));
-    if (!response.more() || response.kvs_size() == 0) return request.revision();
+    for (const mvccpb::KeyValue& kv : response.kvs()) {
+      if (!IsPositionKey(kv.key())) RETURN_IF_ERROR(each(kv));
+    }
+    if (!response.more() || response.kvs_size() == 0) return absl::OkStatus();
     request.set_key(response.kvs(response.kvs_size() - 1).key() + '\0');
   }
 }
 
 }  // namespace
 
+void KeysDigest::Put(const mvccpb::KeyValue& kv) {
+  const base::Digest digest = base::Sha256(
+      fmt::format("{} {} {}{}", kv.mod_revision(), kv.key().size(), kv.key(), kv.value()));
+  uint64_t hash = 0;
+  for (size_t i = 0; i < sizeof hash; ++i) hash = hash << 8 | digest[i];
+  sum_ += hash - std::exchange(hashes_[kv.key()], hash);
+}
+
+void KeysDigest::Delete(const std::string& key) {
+  if (const auto had = hashes_.extract(key); !had.empty()) sum_ -= had.mapped();
+}
+
 std::string Mirror::DestinationKey(std::string_view key) const {
   return options_.destination_prefix + std::string(key.substr(options_.prefix.size()));
 }
 
+// Several sources and prefixes may be mirrored into one prefix.
 std::string Mirror::PositionKey() const {
-  return std::string(kPositionName) + options_.destination_prefix;
+  return fmt::format("{}{}{}{:x} {}", kPositionName, options_.destination_prefix, '\0', cluster_id_,
+                     options_.prefix);
 }
 
-absl::StatusOr<MirrorPosition> Mirror::ReadPosition() {
-  pb::RangeRequest request;
-  request.set_key(PositionKey());
-  ASSIGN_OR_RETURN(const pb::RangeResponse response, destination_.Call(client::kRange, request));
-  MirrorPosition position;
-  if (response.kvs_size() > 0 && !ParsePosition(response.kvs(0).value(), &position)) {
-    return base::MakeStatus(absl::StatusCode::kDataLoss,
-                            "key {} of the destination holds no mirror position: {}",
-                            Quote(PositionKey()), Quote(response.kvs(0).value()));
+absl::Status Mirror::ReadPosition() {
+  // Release 0.3 named it after the destination prefix alone.
+  for (const std::string& key :
+       {PositionKey(), std::string(kPositionName) + options_.destination_prefix}) {
+    pb::RangeRequest request;
+    request.set_key(key);
+    ASSIGN_OR_RETURN(const pb::RangeResponse response, destination_.Call(client::kRange, request));
+    if (response.kvs_size() == 0) continue;
+    MirrorPosition found;
+    if (!ParsePosition(response.kvs(0).value(), &found)) {
+      return base::MakeStatus(absl::StatusCode::kDataLoss,
+                              "key {} of the destination holds no mirror position: {}", Quote(key),
+                              Quote(response.kvs(0).value()));
+    }
+    if (found.cluster_id == cluster_id_ && found.prefix == options_.prefix) position_ = found;
+    break;
   }
-  // The transaction that stored the position could not name its own revision.
-  if (response.kvs_size() > 0)
-    position.written.Add(response.header().cluster_id(), response.kvs(0).mod_revision());
-  return position;
+  return absl::OkStatus();
 }
 
 void Mirror::WorkWithoutPosition() {
   keeps_position_ = false;
   warn_(
-      "the destination does not permit to keep the mirror's position; a restart will copy "
-      "everything again");
+      "the destination does not permit to keep the mirror's position, so it will miss what is "
+      "deleted while it is stopped");
 }
 
 absl::Status Mirror::Run(const std::function<void(std::string_view)>& warn) {
   warn_ = warn;
   if (options_.start_revision > 0) {
-    revision_ = options_.start_revision - 1;
-  } else {
-    const absl::StatusOr<MirrorPosition> position = ReadPosition();
-    if (absl::IsPermissionDenied(position.status())) {
-      WorkWithoutPosition();
-    } else if (!position.ok()) {
-      return position.status();
-    } else if (position->prefix == options_.prefix) {
-      cluster_id_ = position->cluster_id;
-      revision_ = position->revision;
-      written_ = position->written;
-    }
-    RETURN_IF_ERROR(Align());
+    position_.revision = options_.start_revision - 1;
+    return Follow();
   }
-  for (;;) {
+  RETURN_IF_ERROR(SourceRevision().status());
+  if (const absl::Status read = ReadPosition(); absl::IsPermissionDenied(read)) {
+    WorkWithoutPosition();
+  } else {
+    RETURN_IF_ERROR(read);
+  }
+  // As with etcdctl, a start brings back what the destination has lost, and a reconnection does
+  // not.
+  for (bool starts = true;; starts = false) {
+    RETURN_IF_ERROR(Align(/*always_copies=*/starts));
     RETURN_IF_ERROR(Follow());
-    RETURN_IF_ERROR(Align());
   }
 }
 
-absl::Status Mirror::Align() {
-  constexpr std::string_view kOtherHistory =
-      "the destination is not what the mirror had made of this source, which may have been "
-      "restored or replaced. The mirror has copied the source again, and deleted nothing";
+absl::Status Mirror::Align(bool always_copies) {
+  ASSIGN_OR_RETURN(const int64_t continues_at, FindContinuation());
+  ASSIGN_OR_RETURN(const int64_t newest, SourceRevision());
+  const int64_t revision = continues_at > 0 ? continues_at : newest;
+  if (continues_at == 0 || always_copies) {
+    ASSIGN_OR_RETURN(const size_t others, Copy(revision));
+    if (continues_at == 0 && position_.revision > 0) {
+      warn_(fmt::format(
+          "the source was restored or replaced, or has compacted changes that were not mirrored "
+          "yet. The mirror has copied it again and deleted nothing. Keys of the destination that "
+          "the source lacks: {}",
+          others));
+    }
+  }
+  return Commit({}, revision);
+}
+
+absl::StatusOr<int64_t> Mirror::FindContinuation() {
+  for (int64_t revision = position_.revision; revision > 0;) {
+    keys_.emplace();
+    const auto read = Scan(source_, options_.prefix, revision, [&](const mvccpb::KeyValue& kv) {
+      keys_->Put(kv);
+      return absl::OkStatus();
+    });
+    if (read.ok())
+      return position_.digest.value_or(keys_->value()) == keys_->value() ? revision : 0;
+    if (!absl::IsOutOfRange(read)) return read;
+    if (!position_.digest.has_value()) break;
+    // What was compacted may have changed nothing under the prefix.
+    ASSIGN_OR_RETURN(revision, CompactionAfter(revision));
+  }
+  return 0;
+}
+
+absl::StatusOr<int64_t> Mirror::CompactionAfter(int64_t revision) {
+  ASSIGN_OR_RETURN(const int64_t newest, SourceRevision());
+  if (revision >= newest) return 0;
+  const KeyRange range = PrefixRange(options_.prefix);
+  const auto watcher = client::Watcher::Create(source_, /*require_leader=*/true);
+  watcher->Add({.key = range.key, .range_end = range.end, .start_revision = revision});
+  pb::WatchResponse response;
+  int watch = 0;
+  RETURN_IF_ERROR(watcher->NextWithin(&response, &watch, kCompactionToldWithin));
+  return response.compact_revision();
+}
+
+absl::StatusOr<int64_t> Mirror::SourceRevision() {
   pb::RangeRequest probe;
   probe.set_key(PrefixRange(options_.prefix).key);
   probe.set_count_only(true);
-  ASSIGN_OR_RETURN(const pb::RangeResponse source, source_.Call(client::kRange, probe));
-  const bool is_other = revision_ > 0 && (cluster_id_ != source.header().cluster_id() ||
-                                          revision_ > source.header().revision());
-  cluster_id_ = source.header().cluster_id();
-  if (is_other) {
-    revision_ = 0;
-    written_ = {};
-  }
-
-  const int64_t last_own = written_.runs.empty() ? 0 : written_.runs.back().last;
-  std::optional<HeldKeys> held;
-  absl::StatusOr<Comparison> found;
-  for (bool again = true; again;) {
-    if (revision_ > 0) {
-      ASSIGN_OR_RETURN(held, ReadDestination());
-    }
-    HeldKeys none;
-    found = Copy(compacted_ ? 0 : revision_, held.has_value() ? &*held : &none);
-    again = absl::IsOutOfRange(found.status()) && !std::exchange(compacted_, true);
-  }
-  RETURN_IF_ERROR(found.status());
-
-  const bool missed_changes = std::exchange(compacted_, false);
-  const bool may_delete = missed_changes && found->confirmed && !found->contradicted;
-  bool doubtful = held.has_value() && found->contradicted;
-  int64_t kept = 0;
-  for (const auto& [key, surplus] : std::move(held).value_or(HeldKeys())) {
-    if (surplus.own && may_delete) {
-      RETURN_IF_ERROR(DeleteUnlessChanged(key, surplus.mod_revision));
-      continue;
-    }
-    ++kept;
-    doubtful |= surplus.own;
-  }
-  // What it wrote before may be the only copy of another history.
-  if (doubtful) {
-    std::erase_if(written_.runs,
-                  [last_own](OwnRevisions::Run run) { return run.last <= last_own; });
-    for (OwnRevisions::Run& run : written_.runs) run.first = std::max(run.first, last_own + 1);
-  }
-  RETURN_IF_ERROR(Commit({}, found->revision));
-
-  if (missed_changes && kept > 0) {
-    warn_(fmt::format(
-        "the source has compacted changes that were not mirrored yet. The destination keeps {} "
-        "keys that the source lacks, because the mirror cannot tell that they came from there",
-        kept));
-  } else if (is_other || doubtful) {
-    warn_(kOtherHistory);
-  }
-  return absl::OkStatus();
+  ASSIGN_OR_RETURN(const pb::RangeResponse response, source_.Call(client::kRange, probe));
+  cluster_id_ = response.header().cluster_id();
+  return response.header().revision();
 }
 
-absl::StatusOr<std::optional<Mirror::HeldKeys>> Mirror::ReadDestination() {
-  HeldKeys held;
-  const absl::Status read =
-      Scan(destination_, options_.destination_prefix, 0, [&](const pb::RangeResponse& page) {
-        for (const mvccpb::KeyValue& kv : page.kvs()) {
-          if (IsPositionKey(kv.key())) continue;
-          held[kv.key()] = {.value_hash = std::hash<std::string>()(kv.value()),
-                            .mod_revision = kv.mod_revision(),
-                            .own = written_.Has(kv.mod_revision())};
-        }
-        return absl::OkStatus();
-      }).status();
-  if (absl::IsPermissionDenied(read)) return std::optional<HeldKeys>();
-  RETURN_IF_ERROR(read);
-  return std::optional(std::move(held));
-}
+absl::StatusOr<size_t> Mirror::Copy(int64_t revision) {
+  std::unordered_map<std::string, base::Digest> held;
+  const auto read = Scan(destination_, options_.destination_prefix, 0, [&](const auto& kv) {
+    held[kv.key()] = base::Sha256(kv.value());
+    return absl::OkStatus();
+  });
+  if (!absl::IsPermissionDenied(read)) RETURN_IF_ERROR(read);
 
-absl::StatusOr<Mirror::Comparison> Mirror::Copy(int64_t revision, HeldKeys* held) {
-  Comparison found;
-  const auto copy_page = [&](const pb::RangeResponse& page) {
-    std::vector<pb::RequestOp> ops;
-    for (const mvccpb::KeyValue& kv : page.kvs()) {
-      if (IsPositionKey(kv.key())) continue;
-      std::string key = DestinationKey(kv.key());
-      const HeldKeys::node_type there = held->extract(key);
-      const bool equal =
-          !there.empty() && there.mapped().value_hash == std::hash<std::string>()(kv.value());
-      if (there.empty()) {
-        found.contradicted |= kv.create_revision() <= revision_;
-      } else if (kv.mod_revision() <= revision_) {
-        found.confirmed |= equal;
-        found.contradicted |= !equal && there.mapped().own;
-      }
-      if (equal) continue;
-      pb::PutRequest& put = *ops.emplace_back().mutable_request_put();
-      put.set_key(std::move(key));
-      put.set_value(kv.value());
-    }
-    return Commit(std::move(ops), 0);
-  };
-  ASSIGN_OR_RETURN(found.revision, Scan(source_, options_.prefix, revision, copy_page));
-  return found;
-}
-
-absl::Status Mirror::DeleteUnlessChanged(const std::string& key, int64_t mod_revision) {
-  pb::TxnRequest request;
-  pb::Compare& unchanged = *request.add_compare();
-  unchanged.set_key(key);
-  unchanged.set_target(pb::Compare::MOD);
-  unchanged.set_mod_revision(mod_revision);
-  request.add_success()->mutable_request_delete_range()->set_key(key);
-  ASSIGN_OR_RETURN(const pb::TxnResponse response, destination_.Call(client::kTxn, request));
-  if (response.succeeded()) ++mirrored_;
-  return absl::OkStatus();
+  keys_.emplace();
+  std::vector<pb::RequestOp> ops;
+  RETURN_IF_ERROR(Scan(source_, options_.prefix, revision, [&](const mvccpb::KeyValue& kv) {
+    keys_->Put(kv);
+    const auto there = held.extract(DestinationKey(kv.key()));
+    if (!there.empty() && there.mapped() == base::Sha256(kv.value())) return absl::OkStatus();
+    pb::PutRequest& put = *ops.emplace_back().mutable_request_put();
+    put.set_key(DestinationKey(kv.key()));
+    put.set_value(kv.value());
+    return ops.size() < options_.txn_ops_max ? absl::OkStatus() : Commit(std::exchange(ops, {}), 0);
+  }));
+  RETURN_IF_ERROR(Commit(std::move(ops), 0));
+  return held.size();
 }
 
 absl::Status Mirror::Follow() {
   const KeyRange range = PrefixRange(options_.prefix);
+  const bool can_align = keys_.has_value();
   bool interrupted = false;
   std::unique_ptr<client::Watcher> watcher;
   watcher = client::Watcher::Create(source_, /*require_leader=*/true, [&](const absl::Status&) {
-    // The source may come back with another history. Only a whole copy can be compared with it.
-    interrupted = keeps_position_ && options_.start_revision <= 0;
+    interrupted = can_align;  // the source may come back with another history
     if (interrupted) watcher->Stop();
   });
-  watcher->Add({.key = range.key, .range_end = range.end, .start_revision = revision_ + 1});
+  watcher->Add(
+      {.key = range.key, .range_end = range.end, .start_revision = position_.revision + 1});
   for (;;) {
     pb::WatchResponse response;
     int watch = 0;
     const absl::Status next = watcher->Next(&response, &watch);
     if (interrupted) return absl::OkStatus();
     RETURN_IF_ERROR(next);
-    cluster_id_ =
-        response.header().cluster_id() == 0 ? cluster_id_ : response.header().cluster_id();
-    compacted_ = response.compact_revision() != 0;
-    if (compacted_) return absl::OkStatus();
+    if (response.header().cluster_id() != 0) cluster_id_ = response.header().cluster_id();
+    if (response.compact_revision() != 0) {
+      if (can_align) return absl::OkStatus();
+      return absl::OutOfRangeError("etcdserver: mvcc: required revision has been compacted");
+    }
     if (response.canceled()) return absl::InternalError(response.cancel_reason());
     RETURN_IF_ERROR(Apply(response));
   }
@@ -264,8 +246,10 @@ absl::Status Mirror::Apply(const pb::WatchResponse& response) {
     if (event.type() == mvccpb::Event::PUT) {
       op.mutable_request_put()->set_key(DestinationKey(event.kv().key()));
       op.mutable_request_put()->set_value(event.kv().value());
+      if (keys_.has_value()) keys_->Put(event.kv());
     } else {
       op.mutable_request_delete_range()->set_key(DestinationKey(event.kv().key()));
+      if (keys_.has_value()) keys_->Delete(event.kv().key());
     }
   }
   return revision == 0 ? absl::OkStatus() : Commit(std::move(ops), revision);
@@ -273,14 +257,15 @@ absl::Status Mirror::Apply(const pb::WatchResponse& response) {
 
 absl::Status Mirror::Commit(std::vector<pb::RequestOp> ops, int64_t revision) {
   const auto changes = static_cast<int64_t>(ops.size());
+  if (revision != 0) {
+    position_ = {.cluster_id = cluster_id_, .revision = revision, .prefix = options_.prefix};
+    if (keys_.has_value()) position_.digest = keys_->value();
+  }
   bool has_position = revision != 0 && keeps_position_;  // as the last operation
   if (has_position) {
     pb::PutRequest& put = *ops.emplace_back().mutable_request_put();
     put.set_key(PositionKey());
-    put.set_value(FormatPosition({.cluster_id = cluster_id_,
-                                  .revision = revision,
-                                  .prefix = options_.prefix,
-                                  .written = written_}));
+    put.set_value(FormatPosition(position_));
   }
   for (size_t sent = 0; sent < ops.size();) {
     pb::TxnRequest request;
@@ -310,12 +295,8 @@ absl::Status Mirror::Commit(std::vector<pb::RequestOp> ops, int64_t revision) {
     }
     RETURN_IF_ERROR(response.status());
     sent = end;
-    // Without a put, it may have changed nothing, and the revision is then somebody else's.
-    if (std::ranges::any_of(request.success(), &pb::RequestOp::has_request_put))
-      written_.Add(response->header().cluster_id(), response->header().revision());
   }
   mirrored_ += changes;
-  if (revision != 0) revision_ = revision;
   return absl::OkStatus();
 }
 

@@ -1,25 +1,20 @@
 // Copies a prefix of one cluster into another and follows its changes. Main thread only.
 //
-// How far it came is kept in the destination, in one key written in the same transaction as the
-// changes: so a restart goes on where the destination left off, deletes included, and no change is
-// applied twice or lost. The key is "\0engram-mirror/" and the destination prefix; its value is
-// "<source cluster id in hex> <revision> <source prefix quoted>", and on a second line the
-// destination's cluster id and the revisions there that the mirror wrote, as in "a1 2-9 11-11".
-// A cluster id does not name a history, since a restore or a new founding may keep it. So at each
-// start and reconnection the mirror compares both sides as of its position. When the source has
-// compacted that away, the mirror deletes those keys that the source lacks and that have one of
-// these revisions, if the keys that are older than the position show that it is the same history.
-// Position keys of the source are not mirrored. Where the destination's permissions do not reach
-// the position key, the mirror works without it: each start copies everything and deletes nothing.
+// It deletes a key only when the source reports its deletion. Its position is a key of the
+// destination, written in the same transaction as the changes, so a restart misses none of them.
+// A cluster id does not name a history, since a restore or a new founding may keep it. So the
+// position has a digest of the source's keys, and the mirror goes on only from a revision that
+// has that digest. Otherwise it copies the source again.
+// Position keys of the source are not mirrored.
 #pragma once
 
 #include <atomic>
 #include <cstdint>
 #include <functional>
-#include <map>
 #include <optional>
 #include <string>
 #include <string_view>
+#include <unordered_map>
 #include <vector>
 
 #include "absl/status/status.h"
@@ -32,6 +27,10 @@ class RequestOp;
 class TxnRequest;
 class WatchResponse;
 }  // namespace etcdserverpb
+
+namespace mvccpb {
+class KeyValue;
+}
 
 namespace engramctl {
 
@@ -47,6 +46,18 @@ struct MirrorOptions {
   size_t txn_bytes_max = (3 << 19) - 4096;
 };
 
+// The sum of a hash of each key with its value and revision. It is stored, so it must not change.
+class KeysDigest {
+ public:
+  void Put(const mvccpb::KeyValue& kv);
+  void Delete(const std::string& key);
+  uint64_t value() const { return sum_; }
+
+ private:
+  std::unordered_map<std::string, uint64_t> hashes_;
+  uint64_t sum_ = 0;
+};
+
 class Mirror {
  public:
   // Both clients outlive it.
@@ -59,30 +70,19 @@ class Mirror {
   int64_t mirrored() const { return mirrored_; }
 
  private:
-  struct Held {  // a key of the destination
-    size_t value_hash = 0;
-    int64_t mod_revision = 0;
-    bool own = false;
-  };
-  using HeldKeys = std::map<std::string, Held>;
-  struct Comparison {
-    int64_t revision = 0;
-    // Whether a key that is older than the position shows that this is the mirrored history, or
-    // that it may be another.
-    bool confirmed = false;
-    bool contradicted = false;
-  };
-
-  absl::StatusOr<MirrorPosition> ReadPosition();
+  absl::Status ReadPosition();
   void WorkWithoutPosition();
-  // Makes the destination have the source's keys as of some revision, which becomes the position.
-  absl::Status Align();
-  // Empty if the destination does not permit it.
-  absl::StatusOr<std::optional<HeldKeys>> ReadDestination();
-  // Copies the keys as of `revision` (0: the newest) that `held` lacks or has with another value,
-  // and leaves there those that the source lacks. Records no position.
-  absl::StatusOr<Comparison> Copy(int64_t revision, HeldKeys* held);
-  absl::Status DeleteUnlessChanged(const std::string& key, int64_t mod_revision);
+  // Moves the position to a revision from which the source can be followed.
+  absl::Status Align(bool always_copies);
+  // The revision at which the source has what was mirrored; 0: there is none.
+  absl::StatusOr<int64_t> FindContinuation();
+  // The oldest revision of the source, given one that it cannot read; 0: that one is in its future.
+  absl::StatusOr<int64_t> CompactionAfter(int64_t revision);
+  // Also learns the source's cluster id.
+  absl::StatusOr<int64_t> SourceRevision();
+  // Writes the source's keys as of `revision` unless the destination has their values. Returns how
+  // many others the destination has under its prefix, if it permits reading them.
+  absl::StatusOr<size_t> Copy(int64_t revision);
   // OK once the mirror must align itself again.
   absl::Status Follow();
   absl::Status Apply(const pb::WatchResponse& response);
@@ -97,9 +97,8 @@ class Mirror {
   MirrorOptions options_;  // its limits shrink to the destination's
   std::function<void(std::string_view)> warn_;
   uint64_t cluster_id_ = 0;
-  int64_t revision_ = 0;    // the position; 0: none
-  bool compacted_ = false;  // the source lacks the changes after it
-  OwnRevisions written_;
+  MirrorPosition position_;
+  std::optional<KeysDigest> keys_;  // of the source; empty with `start_revision`
   bool keeps_position_ = true;
   std::atomic<int64_t> mirrored_{0};
 };

@@ -1,33 +1,21 @@
-// A restarted mirror must know how far it came, and which keys of the destination it wrote.
-// mirror.h describes the text that holds this. Pure functions.
+// What a restarted mirror must know, as the text that it keeps in the destination:
+// "<source cluster id in hex> <revision> <source prefix quoted>", and on a second line the digest
+// in hex, if there is one. Pure functions.
 #pragma once
 
 #include <cstdint>
+#include <optional>
 #include <string>
 #include <string_view>
-#include <vector>
 
 namespace engramctl {
 
-// Revisions of the destination that the mirror wrote. Its size is bounded, so it forgets the
-// shortest runs if others write in between; it never holds a revision of theirs.
-struct OwnRevisions {
-  struct Run {
-    int64_t first = 0;
-    int64_t last = 0;
-  };
-  uint64_t cluster_id = 0;
-  std::vector<Run> runs = {};
-
-  void Add(uint64_t of_cluster, int64_t revision);
-  bool Has(int64_t revision) const;
-};
-
 struct MirrorPosition {
   uint64_t cluster_id = 0;
-  int64_t revision = 0;
+  int64_t revision = 0;  // 0: nothing was mirrored
   std::string prefix;
-  OwnRevisions written = {};
+  // Of the source's keys under the prefix at that revision. A mirror that made no copy has none.
+  std::optional<uint64_t> digest = {};
 };
 std::string FormatPosition(const MirrorPosition& position);
 // False when the text is no position.

@@ -2,42 +2,38 @@
 
 #include <gtest/gtest.h>
 
+#include "proto/kv.pb.h"
+
 namespace engramctl {
 namespace {
 
-TEST(MirrorPosition, KeepsTheOwnRevisionsInBoundedText) {
-  MirrorPosition position{.cluster_id = 1, .revision = 2, .prefix = "a\nb"};
-  for (int64_t revision = 1; revision < 1000; revision += revision < 100 ? 1 : 2)
-    position.written.Add(7, revision);
-  const std::string text = FormatPosition(position);
-  EXPECT_LT(text.size(), 400U);
-  MirrorPosition read;
-  ASSERT_TRUE(ParsePosition(text, &read));
-  EXPECT_EQ(read.prefix, "a\nb");
-  EXPECT_TRUE(read.written.Has(1) && read.written.Has(100) && read.written.Has(998));
-  for (int64_t other = 101; other < 1000; other += 2) EXPECT_FALSE(read.written.Has(other));
-
-  for (size_t size = 0; size < text.size(); ++size) {
-    MirrorPosition cut;
-    if (!ParsePosition(text.substr(0, size), &cut)) continue;
-    EXPECT_FALSE(cut.written.Has(997));
-  }
-}
-
-TEST(MirrorPosition, ForgetsTheRevisionsOfAnotherHistory) {
-  OwnRevisions own;
-  own.Add(7, 10);
-  own.Add(8, 11);
-  EXPECT_FALSE(own.Has(10));
-  own.Add(8, 5);
-  EXPECT_FALSE(own.Has(11));
-}
-
-TEST(MirrorPosition, MayLackTheOwnRevisions) {
+TEST(MirrorPosition, KeepsItsDigestOrHasNone) {
   MirrorPosition position;
   ASSERT_TRUE(ParsePosition("a1 5 \"k\"", &position));
   EXPECT_EQ(position.revision, 5);
-  EXPECT_TRUE(position.written.runs.empty());
+  EXPECT_EQ(position.digest, std::nullopt);
+
+  const std::string text = "a1 5 \"a\\nb\"\nffffffffffffffff";
+  ASSERT_TRUE(ParsePosition(text, &position));
+  EXPECT_EQ(position.prefix, "a\nb");
+  EXPECT_EQ(FormatPosition(position), text);
+}
+
+TEST(KeysDigest, DependsOnlyOnThePresentKeys) {
+  KeysDigest keys;
+  const auto put = [&](const char* key, const char* value, int64_t revision) {
+    mvccpb::KeyValue kv;
+    kv.set_key(key);
+    kv.set_value(value);
+    kv.set_mod_revision(revision);
+    keys.Put(kv);
+  };
+  put("k", "old", 2);
+  put("gone", "v", 3);
+  put("k", "v", 4);
+  keys.Delete("gone");
+  keys.Delete("unknown");
+  EXPECT_EQ(keys.value(), 0xb18cadb843dc4b05U);  // printf '4 1 kv' | sha256sum
 }
 
 }  // namespace

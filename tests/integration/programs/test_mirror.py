@@ -1,4 +1,4 @@
-"""`engramctl make-mirror` copies every key, and deletes only what it wrote."""
+"""`engramctl make-mirror` copies every key, and deletes only what the source reports as deleted."""
 import base64
 import contextlib
 import subprocess
@@ -20,43 +20,113 @@ def mirroring(source: Node, target: Node, *flags: str) -> Iterator[None]:
             process.kill()
 
 
-def await_position(source: Node, target: Node) -> None:
-    revision = source.get("k")["header"]["revision"]
-    position = b64(f'{int(source.status()["header"]["cluster_id"]):x} {revision} ""')[:-4]
-    wait_for("the position", lambda: any(kv["value"].startswith(position) for kv in target.get("\0engram-mirror/").get("kvs", [])))
+def await_position(source: Node, target: Node, prefix: str = "") -> None:
+    position = f'{int(source.status()["header"]["cluster_id"]):x} {source.get("k")["header"]["revision"]} "{prefix}"'.encode()
+    wait_for("the position", lambda: any(base64.b64decode(kv["value"]).startswith(position)
+                                         for kv in target.get("\0engram-mirror/", "\0engram-mirror0").get("kvs", [])))
 
 
-def test_after_a_compaction_the_destination_keeps_its_own_keys(new_member: Callable[..., Node]) -> None:
+def delete(node: Node, key: str) -> None:
+    node.ok("/v3/kv/deleterange", {"key": b64(key)})
+
+
+def compact(node: Node) -> None:
+    node.put("~", "v")
+    node.ok("/v3/kv/compaction", {"revision": node.put("~", "v")["header"]["revision"]})
+
+
+def keys(node: Node) -> list[str]:
+    return [base64.b64decode(kv["key"]).decode() for kv in node.get("a", "z").get("kvs", [])]
+
+
+def test_after_a_compaction_it_deletes_nothing_and_warns(new_member: Callable[..., Node], capfd: pytest.CaptureFixture[str]) -> None:
     source, target = new_member(), new_member()
-    target.put("own-before", "v")
-    for key in ("copied", "taken-over", "stays"):
+    target.put("own", "v")
+    for key in ("gone", "stays"):
         source.put(key, "v")
     with mirroring(source, target):
         await_position(source, target)
-        target.put("own-between", "v")
-        source.put("followed", "v")
-        await_position(source, target)
-    target.put("own-after", "v")
-    target.put("taken-over", "own")
-    for key in ("copied", "taken-over", "followed"):
-        source.ok("/v3/kv/deleterange", {"key": b64(key)})
-    source.ok("/v3/kv/compaction", {"revision": source.put("new", "v")["header"]["revision"]})
-
+    delete(source, "gone")
+    source.put("new", "v")
+    compact(source)
     with mirroring(source, target):
         await_position(source, target)
-    assert [kv["key"] for kv in target.get("a", "z")["kvs"]] == list(map(b64, ["new", "own-after", "own-before", "own-between", "stays", "taken-over"]))
+    assert keys(target) == ["gone", "new", "own", "stays"]
+    assert "that the source lacks: 2" in capfd.readouterr().err
+
+
+def test_a_compaction_of_other_keys_hides_no_delete(new_member: Callable[..., Node], capfd: pytest.CaptureFixture[str]) -> None:
+    source, target = new_member(), new_member()
+    for key in ("k1", "k2"):
+        source.put(key, "v")
+    with mirroring(source, target, "--prefix=k"):
+        await_position(source, target, "k")
+    compact(source)
+    delete(source, "k1")
+    with mirroring(source, target, "--prefix=k"):
+        await_position(source, target, "k")
+    assert keys(target) == ["k2"]
+    assert "deleted nothing" not in capfd.readouterr().err
+
+
+def test_mirrors_into_one_prefix_miss_no_delete(new_member: Callable[..., Node]) -> None:
+    first, second, target = new_member(), new_member(), new_member()
+    mirrors = [(first, "a/"), (first, "b/"), (second, "b/")]
+    for deletes in (False, True):
+        for i, (source, prefix) in enumerate(mirrors):
+            delete(source, f"{prefix}{i}") if deletes else source.put(f"{prefix}{i}", "v")
+            with mirroring(source, target, f"--prefix={prefix}", "--dest-prefix=d/"):
+                await_position(source, target, prefix)
+        assert keys(target) == ([] if deletes else ["d/0", "d/1", "d/2"])
+
+
+def test_a_position_of_release_0_3_is_continued(new_member: Callable[..., Node]) -> None:
+    source, target = new_member(), new_member()
+    header = source.put("k", "v")["header"]
+    target.put("k", "v")
+    target.put("\0engram-mirror/", f'{int(header["cluster_id"]):x} {header["revision"]} ""')
+    delete(source, "k")
+    with mirroring(source, target):
+        await_position(source, target)
+    assert keys(target) == []
+
+
+def test_a_reconnection_leaves_the_changes_of_the_destination(new_member: Callable[..., Node]) -> None:
+    source, target = new_member(), new_member()
+    for key in ("changed", "deleted"):
+        source.put(key, "v")
+    with mirroring(source, target):
+        await_position(source, target)
+        target.put("changed", "own")
+        delete(target, "deleted")
+        source.kill()
+        source.start()
+        source.put("new", "v")
+        await_position(source, target)
+    assert pairs(target) == {(b64("changed"), b64("own")), (b64("new"), b64("v"))}
+
+
+def test_a_compacted_rev_is_refused(new_member: Callable[..., Node]) -> None:
+    source, target = new_member(), new_member()
+    source.put("k", "v")
+    compact(source)
+    ended = subprocess.run([f"{BIN}/engramctl", f"--endpoints={source.endpoint}", "make-mirror", "--rev=2", target.endpoint],
+                           check=False, capture_output=True, text=True, timeout=60)
+    assert (ended.returncode, keys(target)) == (1, [])
+    assert "required revision has been compacted" in ended.stderr
 
 
 def pairs(node: Node) -> set[tuple[str, str]]:
     return {(kv["key"], kv["value"]) for kv in node.get("a", "z").get("kvs", [])}
 
 
+@pytest.mark.parametrize("flags", [[], ["--bump-revision=1000", "--mark-compacted"]], ids=["plain", "bumped"])
 @pytest.mark.parametrize("mirror", ["stopped", "running"])
-def test_no_write_of_a_restored_source_is_skipped(new_member: Callable[..., Node], tmp_path: Path, mirror: str) -> None:
+def test_no_write_of_a_restored_source_is_skipped(new_member: Callable[..., Node], tmp_path: Path, mirror: str, flags: list[str]) -> None:
     source, target = new_member(), new_member()
     source.put("a", "saved")
     snapshot = save(source, tmp_path / "snapshot.db")
-    for key in ("a", "a", "lost"):
+    for key in ["lost"] if flags else ["a", "a", "lost"]:
         source.put(key, "undone")
     with contextlib.ExitStack() as running:
         running.enter_context(mirroring(source, target))
@@ -64,7 +134,7 @@ def test_no_write_of_a_restored_source_is_skipped(new_member: Callable[..., Node
         if mirror == "stopped":
             running.close()
         source.wipe()
-        restore(source, snapshot)
+        restore(source, snapshot, *flags)
         source.start()
         for i in range(7):
             source.put(f"n{i}", "v")
@@ -88,7 +158,7 @@ def test_the_keys_of_a_source_that_was_founded_again_stay(new_member: Callable[.
         if compacts:
             source.ok("/v3/kv/compaction", {"revision": revision})
         with mirroring(source, target):
-            wait_for("the position", lambda revision=revision: f" {revision} ".encode() in base64.b64decode(target.get("\0engram-mirror/")["kvs"][0]["value"]))
+            await_position(source, target)
         assert pairs(target) == pairs(source) | old
 
 

@@ -20,9 +20,9 @@ def save(node, path):
     return path
 
 
-def restore(node, snapshot):
+def restore(node, snapshot, *flags):
     run("engramutl", "snapshot", "restore", snapshot, f"--data-dir={node.data_dir}", f"--name={node.name}", f"--initial-cluster={node.cluster}",
-        f"--initial-advertise-peer-urls={node.peer_url}", "--initial-cluster-token=test")
+        f"--initial-advertise-peer-urls={node.peer_url}", "--initial-cluster-token=test", *flags)
 
 
 def reports_missing(node):
