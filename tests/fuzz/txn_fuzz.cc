@@ -83,8 +83,8 @@ extern "C" int LLVMFuzzerTestOneInput(const uint8_t* data, size_t size) {
   // Only large requests are screened, so an unknown field goes first.
   static const std::string& padding =
       *new std::string("\x7a\x80\x80\x04" + std::string(1 << 16, 'p'));
-  const absl::Status screened =
-      api::ScreenTxn(padding + std::string(reinterpret_cast<const char*>(data), size), 128);
+  const absl::Status screened = api::ScreenTxn(
+      padding + std::string(reinterpret_cast<const char*>(data), size), 128, padding.size() + 100);
   CHECK(screened.ok() || absl::IsInvalidArgument(screened));
   if (decoded) {
     const absl::Status valid = api::ValidateTxn(ours, 128);

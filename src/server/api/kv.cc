@@ -241,7 +241,8 @@ void AnswerReadTxn(const Context& context, const rpc::CallPtr& call, const membe
 
 void Txn(const Context& context, rpc::CallPtr call, std::string_view request) {
   const absl::Status screened =
-      ScreenTxn(request, static_cast<int64_t>(context.options.max_txn_ops));
+      ScreenTxn(request, static_cast<int64_t>(context.options.max_txn_ops),
+                context.options.max_request_bytes);
   if (!screened.ok()) return call->Finish(screened);
   member::TxnView txn;
   if (!member::DecodeTxn(request, &txn)) return call->Finish(UnmarshalError());

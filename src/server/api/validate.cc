@@ -47,7 +47,8 @@ absl::Status ValidateOps(const member::TxnView& txn, int64_t allowed) {
 using ListLengths = std::array<int64_t, 3>;
 
 // Leaves what is malformed to the decoder.
-absl::Status ScreenLists(std::string_view txn, int64_t allowed, int depth, ListLengths* lengths) {
+absl::Status ScreenLists(std::string_view txn, int64_t allowed, int depth, ListLengths* lengths,
+                         bool* nests) {
   constexpr uint32_t kNestedTxn = 4;
   constexpr int kScreenedDepthMax = 5000;  // the decoder's
   if (depth > kScreenedDepthMax) return absl::OkStatus();
@@ -63,8 +64,9 @@ absl::Status ScreenLists(std::string_view txn, int64_t allowed, int depth, ListL
     if (is_compare) continue;
     ListLengths nested{};
     for (base::wire::Reader op(list.bytes()); op.Next();) {
-      if (op.type() == base::wire::Type::kBytes && op.field() == kNestedTxn)
-        RETURN_IF_ERROR(ScreenLists(op.bytes(), allowed - 1, depth + 1, &nested));
+      if (op.type() != base::wire::Type::kBytes || op.field() != kNestedTxn) continue;
+      *nests = true;
+      RETURN_IF_ERROR(ScreenLists(op.bytes(), allowed - 1, depth + 1, &nested, nests));
     }
   }
   return absl::OkStatus();
@@ -190,12 +192,17 @@ absl::Status ValidateDeleteRange(const member::DeleteRangeView& request) {
   return request.key.empty() ? member::EmptyKeyError() : absl::OkStatus();
 }
 
-absl::Status ScreenTxn(std::string_view request, int64_t max_ops) {
+absl::Status ScreenTxn(std::string_view request, int64_t max_ops, uint64_t max_request_bytes) {
   // Up to here decoding is cheap, and ValidateTxn chooses among several errors as etcd does.
   constexpr size_t kAlwaysDecodedBytes = 64 << 10;
   ListLengths lengths{};
   if (request.size() <= kAlwaysDecodedBytes) return absl::OkStatus();
-  return ScreenLists(request, max_ops, 0, &lengths);
+  bool nests = false;
+  RETURN_IF_ERROR(ScreenLists(request, max_ops, 0, &lengths, &nests));
+  // One that nests is always proposed. Any other has few operations.
+  if (!nests || request.size() <= max_request_bytes) return absl::OkStatus();
+  base::LimitReached(base::Limit::kRequestBytes);
+  return member::RequestTooLargeError();
 }
 
 absl::Status ValidateTxn(const member::TxnView& txn, int64_t max_ops) {

@@ -1,5 +1,6 @@
 """A request above a limit of size or nesting is refused without being parsed whole."""
 import contextlib
+import functools
 import gzip
 import http.client
 import re
@@ -111,6 +112,7 @@ def test_grpc(member: Node, compressed: bool) -> None:
                 field(2, field(4, b"")) * 500_000,
                 field(2, field(4, field(2, field(1, b"")) * 100) * 5000),  # the parts merge
                 field(2, field(4, field(2, field(4, empty * 100)) * 100)) * 100,
+                functools.reduce(lambda txn, _: field(2, field(4, txn)) * 21, range(4), b"") * 2,  # only its size is above a limit
                 nested(6000)]
     for number, message in enumerate([*messages, empty * 30 * MIB]):
         assert is_refused(member, "KV/Txn", message, compressed), number
