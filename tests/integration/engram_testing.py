@@ -24,7 +24,7 @@ ENGRAM = f"{BIN}/engram"
 
 port_claims = []
 # The keeper's golden stores record members at these ports and it calls them there, so no test may listen on one.
-RECORDED_PORTS = {27771, 28115, 31363, 31725, 31871}
+RECORDED_PORTS = {27400, 27771, 28115, 31363, 31725, 31871}
 
 
 def claim_port(port):

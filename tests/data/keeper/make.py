@@ -72,7 +72,7 @@ class Maker:
         self.a.configure(identity=fresh)
 
     def checkpoint(self) -> None:
-        if "repair" in self.a.plain("--help").out.split():  # programs of format 1 have none
+        if self.a.plain("repair", "--help").code == rig.OK:  # programs of format 1 have none
             self.a.ok("repair")
 
     def second_timeline(self) -> None:

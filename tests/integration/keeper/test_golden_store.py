@@ -11,7 +11,7 @@ from rig import ROOT, Keeper, Member, compare, scratch
 
 class Golden:
     def __init__(self, folder, archive):
-        self.folder = folder
+        self.folder, self.archive = folder, archive
         with tarfile.open(ROOT / f"tests/data/keeper/{archive}.tar.xz") as tar:
             tar.extractall(folder, numeric_owner=True, members=[self.owned(member) for member in tar])
         self.expected = json.loads((folder / "expected.json").read_text())
@@ -47,8 +47,8 @@ class Golden:
         compare({key: tuple(value) for key, value in point["keys"].items()}, keys, point["what"])
 
 
-@pytest.fixture(params=["format1", pytest.param("format1-beb01ac", marks=pytest.mark.slow), "format2-e091f35", "format2-7bbe8a13",
-                        pytest.param("format2-4f92a9c7", marks=pytest.mark.slow),
+@pytest.fixture(params=["format1", pytest.param("format1-beb01ac", marks=pytest.mark.slow), "format2-7bbe8a13", "format3",
+                        pytest.param("format2-e091f35", marks=pytest.mark.slow), pytest.param("format2-4f92a9c7", marks=pytest.mark.slow),
                         pytest.param("format2", marks=pytest.mark.slow), pytest.param("format2-hashed-timelines", marks=pytest.mark.slow)])
 def golden(request, cleanup, adopt):
     made = Golden(cleanup.enter_context(scratch()), request.param)
@@ -64,7 +64,8 @@ def test_it_verifies_and_restores_without_its_state_directory(golden):
     assert len({o["timeline"] for o in objects}) == len({o["writer"] for o in objects}) == 2
     assert {o["level"] for o in objects} == {0, 1, 2}
     pinned = golden.keeper.json("describe", golden.expected["pinned"])
-    assert pinned["pinned"] and pinned["note"] == "before the upgrade" and pinned["name"] != golden.expected["pinned"], pinned
+    assert pinned["pinned"] and pinned["note"] == "before the upgrade", pinned
+    assert (pinned["name"] == golden.expected["pinned"]) == (golden.archive == "format3"), "earlier formats rename what they re-wrap"
     for number, point in enumerate(golden.stored_points()):
         golden.restores(point, "--from", f"store{number % 2}")
     golden.keeper.ok("bundle", "extract", "--into", str(golden.folder / "files"))
