@@ -289,6 +289,37 @@ def test_one_configuration_of_several_clusters_gets_one_kit(site):
     assert not (site.folder / "new/trade").exists()
 
 
+def test_the_identity_of_a_keeper_of_two_clusters_reaches_no_node_of_one(site):
+    site.add_cluster("trade")
+    central, store = site.keepers["trade"][0], site.folder / "store"
+    alone = central.read_text()
+    central.write_text(alone + f'  - {{name: search, endpoints: ["{site.members["trade"].url}"]}}\n')
+    site.run("keys", "upgrade", "--kit", site.kit, *site.keeper_flags(), "--yes")
+    early = site.members["trade"].client().put("/a", "early")
+    _, theirs = (site.run("backup", name, "--config", central, "-o", "json").json["name"] for name in ("trade", "search"))
+
+    node = site.steal(central)
+    for key in ("identity", "signing.key"):
+        (node.parent / key).unlink()
+    site.run("keys", "generate", "--signing", node.parent / "signing.key")
+    own = site.run("keys", "generate", "--identity", node.parent / "identity").out.split()[-1]
+    node.write_text(alone.replace(str(central.parent), str(node.parent)).replace(re.findall(r"age1\w+", alone)[0], own))
+    site.keepers["trade"].append(node)
+    before = digests(store / "trade=setup")
+    for job in ("rotate", "upgrade"):
+        assert "opens `search`" in site.run("keys", job, "--kit", site.kit, *site.keeper_flags(), "--yes", code=UNSAFE).err
+    assert digests(store / "trade=setup") == before
+    assert "opens other clusters too" in site.run("keys", "upgrade", "--kit", site.kit, "--keeper", node, "--yes", code=UNSAFE).err
+
+    central.write_text(alone)
+    assert "keys rewrap" in site.run("keys", "rotate", "trade", "--kit", site.kit, *site.keeper_flags(), "--yes").err
+    site.run("keys", "rewrap", "--yes", "--identity", site.kit, "--config", node)
+    for flags in (["trade"], ["--stolen"]):
+        kit = site.rotate(*flags)
+        assert site.value("trade", "--at", early, "--config", node) == "early"
+        assert opens(kit, store, theirs) and not opens(node.parent / "identity", store, theirs)
+
+
 def test_a_set_up_of_release_0_3_is_upgraded_and_its_kit_goes_on_working(set_up, adopt):
     folder, member = set_up
     site = Site(folder, adopt)

@@ -303,6 +303,20 @@ def test_a_folder_that_only_the_nodes_reach_covers_a_new_node_a_reset_one_and_a_
     assert "another recovery kit" in wrong.refusal(KEY, plane, stores=stores)
 
 
+@pytest.mark.slow
+def test_no_node_gets_the_identity_of_a_keeper_of_several_clusters(new_plane, operator):
+    plane = new_plane(("m1",))
+    (host,), central = plane.members, operator.folder / "central/keeper.yaml"
+    tls = [f"--{flag}={host.path(f'{PKI}/{file}')}" for flag, file in (("cacert", "ca.crt"), ("cert", "server.crt"), ("key", "server.key"))]
+    operator.ok("init", f"--endpoints={host.client_url}", *tls, "--name=prod", *operator.stores, f"--dir={central.parent}")
+    shutil.move(central.parent / "recovery-kit", operator.kit)
+    central.write_text(central.read_text() + f'  - {{name: search, endpoints: ["{host.client_url}"]}}\n')
+    operator.ok("keys", "upgrade", f"--kit={operator.kit}", f"--keeper={central}", "--yes")
+    done = operator.run(*operator.words(plane, "--yes"))
+    assert done.returncode == UNSAFE and "opens other clusters too" in done.stderr
+    assert not host.path(f"{KEEPER}/identity").exists()
+
+
 def set_up_with_the_last_release(plane, operator):
     """Gives the operator its kit. Returns the revision of /first-day, and what a script needs to run that release."""
     earlier = Path(release_program("7bbe8a13", "engram-keeper")).resolve()

@@ -107,6 +107,11 @@ absl::StatusOr<vault::Identity> Authority::IdentityInUse() {
 absl::Status Authority::Keep(const std::vector<vault::Identity>& identities) {
   ASSIGN_OR_RETURN(std::vector<vault::Identity> all, Keyring(identities));
   for (const vault::Identity& identity : identities) repository::AddIdentity(identity, &all);
+  // An earlier keyring has those for the kit.
+  const size_t withheld = std::erase_if(all, [&](const vault::Identity& identity) {
+    return record_.shared_recipients.contains(identity.recipient().ToString()) &&
+           !record_.shared_recipients.contains(record_.recipient);
+  });
   ASSIGN_OR_RETURN(const std::vector<std::string> recipients, KeyringRecipients());
   const bool is_kept = std::ranges::all_of(recipients, [&](const std::string& recipient) {
     const auto opened = repository::OpenedBy(folders_, recipient, {key_.verifying_key()});
@@ -115,6 +120,13 @@ absl::Status Authority::Keep(const std::vector<vault::Identity>& identities) {
     });
   });
   if (is_kept) return absl::OkStatus();
+  if (withheld > 0) {
+    context_.messages.Note(fmt::format(
+        "an earlier identity of `{0}` opens other clusters too, so its keepers do not get it. If "
+        "they are to read those backups, run this on one of their hosts: engram-keeper keys rewrap "
+        "{0} --yes --identity KIT",
+        context_.cluster.name));
+  }
   return WithExit(kUnreachable, repository::WriteKeyring(folders_, all, recipients, key_));
 }
 

@@ -31,8 +31,9 @@ class Authority {
   std::vector<std::string> Recipients() const;
   // The keepers' identity that is in use. kKey.
   absl::StatusOr<vault::Identity> IdentityInUse();
-  // Lets the keepers and the kit's holder open these and all that the keyring holds. Call it before
-  // Save(): the record must not name an identity that is nowhere.
+  // Lets the keepers and the kit's holder open these and all that the keyring holds. Only a shared
+  // identity leads to shared ones. Call it before Save(): the record must not name an identity that
+  // is nowhere.
   absl::Status Keep(const std::vector<vault::Identity>& identities);
 
   // Writes the record if it has changed, or `again`.

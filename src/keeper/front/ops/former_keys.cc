@@ -79,6 +79,8 @@ class FormerKeysFinder {
     former_.listed.merge(lists.marks);
     former_.replaced_recipients.insert((*record)->replaced_recipients.begin(),
                                        (*record)->replaced_recipients.end());
+    former_.shared_recipients.insert((*record)->shared_recipients.begin(),
+                                     (*record)->shared_recipients.end());
     if (!(*record)->recipient.empty()) former_.keepers_recipients.insert((*record)->recipient);
     return record;
   }

@@ -30,7 +30,7 @@ struct FormerKeys {
   std::vector<vault::Identity> identities;   // that the keyring must hold
   std::string recipient_in_use;              // of a keeper's identity; empty: none was found
   std::set<std::string> keepers_recipients;  // of all identities that any keeper has had
-  std::set<std::string> replaced_recipients;
+  std::set<std::string> replaced_recipients, shared_recipients;
   std::vector<std::string> other_recipients;  // in use, and neither a keeper's nor the kit's
 
   std::vector<StoreLocation> stores, former_stores;

@@ -126,6 +126,7 @@ class Rotation {
   absl::StatusOr<OpenedKit> Begin() {
     for (const auto& [name, keepers] : keepers_)
       RETURN_IF_ERROR(AddStoresOfKeepers(context_.env.files, name, keepers, &config_));
+    for (const auto& [name, keepers] : keepers_) RETURN_IF_ERROR(CheckNoKeeperGains(name));
     for (const config::Cluster& cluster : config_.clusters) {
       if (NeedsNewKit()) keepers_.try_emplace(cluster.name);
     }
@@ -246,6 +247,13 @@ class Rotation {
     } else if (is_new || (why_ == Renewal::kRoutine && !record.rotating)) {
       Replace(context, former, &record, &identities);
     }
+    record.shared_recipients.insert(former.shared_recipients.begin(),
+                                    former.shared_recipients.end());
+    if (GroupOf(name).size() > 1 && !record.recipient.empty()) {
+      record.shared_recipients.insert(record.recipient);
+      for (const vault::Identity& identity : identities)
+        record.shared_recipients.insert(identity.recipient().ToString());
+    }
     RETURN_IF_ERROR(authority.Keep(identities));
     const std::vector<StoreLocation> stores = record.StoresOf(name);
     RETURN_IF_ERROR(authority.Save());
@@ -287,6 +295,31 @@ class Rotation {
       }
     }
     return group;
+  }
+
+  // The identity of a group must open nothing to a keeper that it could not read so far.
+  absl::Status CheckNoKeeperGains(const std::string& name) const {
+    for (const std::string& other : GroupOf(name)) {
+      for (const ParsedKeeper& keeper : keepers_.at(name)) {
+        const auto holds = [&](const std::string& recipient) {
+          return repository::FindIdentity(keeper.identities, recipient) != nullptr;
+        };
+        const auto is_closed = [&](const ParsedKeeper& writer) {
+          const config::Encryption& theirs = writer.config.encryption;
+          return !theirs.none() && std::ranges::none_of(theirs.recipients, holds);
+        };
+        if (keeper.config.FindCluster(other) != nullptr ||
+            keeper.config.encryption.identity_file.empty() ||
+            std::ranges::none_of(keepers_.at(other), is_closed)) {
+          continue;
+        }
+        return Failure(kUnsafe,
+                       fmt::format("the keeper of {} would get an identity that opens `{}`: give "
+                                   "each keeper of several clusters a configuration for each",
+                                   keeper.host, other));
+      }
+    }
+    return absl::OkStatus();
   }
 
   // Clusters that share a keeper share its identity.

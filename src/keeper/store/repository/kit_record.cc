@@ -46,6 +46,7 @@ KitRecord JoinedRecord(KitRecord newer, const KitRecord& older) {
   newer.lists.insert(older.lists.begin(), older.lists.end());
   newer.replaced_recipients.insert(older.replaced_recipients.begin(),
                                    older.replaced_recipients.end());
+  newer.shared_recipients.insert(older.shared_recipients.begin(), older.shared_recipients.end());
   newer.kit_replaced = newer.kit_replaced || older.kit_replaced;
   for (const config::KitCluster& cluster : older.clusters) {
     if (newer.StoresOf(cluster.name).empty()) newer.SetStoresOf(cluster.name, cluster.stores);
@@ -103,6 +104,7 @@ absl::StatusOr<KitRecord> DecodeKitRecord(std::string_view line) {
     record.recipient = in.Text("recipient");
     record.other_recipients = in.Texts("other_recipients");
     record.replaced_recipients = in.SetOfTexts("replaced_recipients");
+    record.shared_recipients = in.SetOfTexts("shared_recipients", false);
     record.rotating = in.Flag("rotating");
     record.kit_replaced = in.Flag("kit_replaced");
     in.Objects("clusters", [&](ledger::Fields& one) {
@@ -148,6 +150,7 @@ nlohmann::json KitRecordJson(const KitRecord& record) {
           {"recipient", record.recipient},
           {"other_recipients", record.other_recipients},
           {"replaced_recipients", record.replaced_recipients},
+          {"shared_recipients", record.shared_recipients},
           {"rotating", record.rotating},
           {"kit_replaced", record.kit_replaced},
           {"clusters", clusters},

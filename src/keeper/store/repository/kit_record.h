@@ -37,6 +37,7 @@ struct KitRecord {
   std::string recipient;                      // of the keepers' identity; empty: no encryption
   std::vector<std::string> other_recipients;  // besides that one and the kit's
   std::set<std::string> replaced_recipients;  // nothing is encrypted to them any more
+  std::set<std::string> shared_recipients;    // their identities open other clusters too
   bool rotating = false;                      // some keeper may not have `recipient` yet
   bool kit_replaced = false;
 
