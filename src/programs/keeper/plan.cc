@@ -1,7 +1,6 @@
 // plan: prints the runbook that recovers a cluster.
-#include "ops/plan.h"
-
 #include "commands.h"
+#include "ops/recover_by_hand.h"
 #include "restoring.h"
 
 namespace keeper {
@@ -33,16 +32,18 @@ int RunPlan(const Invocation& invocation) {
     }
     return PrintRecoverPlan(session);
   }
-  const auto result = ops::Plan(session.context(), {.point = PointOfFlags(flags, "to"),
-                                                    .point_given = Given(flags, "to"),
-                                                    .members = flags.String("members"),
-                                                    .host = {.data_dir = flags.String("data-dir"),
-                                                             .wal_dir = flags.String("wal-dir"),
-                                                             .owner = flags.String("owner")},
-                                                    .save_survivor = true,
-                                                    .out_file = flags.String("out")});
+  const auto result =
+      ops::PlanByHand(session.context(), {.point = PointOfFlags(flags, "to"),
+                                          .point_given = Given(flags, "to"),
+                                          .members = flags.String("members"),
+                                          .host = {.data_dir = flags.String("data-dir"),
+                                                   .wal_dir = flags.String("wal-dir"),
+                                                   .owner = flags.String("owner")},
+                                          .save_survivor = true,
+                                          .out_file = flags.String("out")});
   if (!result.ok()) return Fail(result.status());
-  return Print(session, ops::ToJson(*result), [&] { return ops::ToText(*result); });
+  return Print(session, recover::PrintoutJson(*result),
+               [&] { return recover::PrintoutText(*result); });
 }
 
 }  // namespace

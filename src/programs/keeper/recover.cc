@@ -13,7 +13,7 @@
 #include "host_job.h"
 #include "ops/command_target.h"
 #include "ops/kit.h"
-#include "ops/plan.h"
+#include "ops/recover_by_hand.h"
 #include "release_flags.h"
 #include "restoring.h"
 #include "text/escape.h"
@@ -71,10 +71,11 @@ int PrintHistory(const Session& session) {
 
 int PrintStepsInstead(const Session& session, const absl::Status& why,
                       const ops::PointRequest& point) {
-  const auto plan = ops::Plan(
+  const auto plan = ops::PlanByHand(
       session.context(),
       {.point = point, .point_given = Given(session.flags(), "to"), .save_survivor = true});
-  if (plan.ok()) Print(session, ops::ToJson(*plan), [&] { return ops::ToText(*plan); });
+  if (plan.ok())
+    Print(session, recover::PrintoutJson(*plan), [&] { return recover::PrintoutText(*plan); });
   return Fail(kUsage,
               fmt::format("{}; nothing was changed: {}", base::Message(why),
                           plan.ok() ? "follow the steps above" : base::Message(plan.status())));

@@ -16,8 +16,8 @@
 #include "ops/import.h"
 #include "ops/keys.h"
 #include "ops/list.h"
-#include "ops/plan.h"
 #include "ops/prune.h"
+#include "ops/recover_by_hand.h"
 #include "ops/restore.h"
 #include "ops/rewrap.h"
 #include "ops/source.h"
@@ -129,7 +129,7 @@ TEST_F(OpsTest, AClusterWithoutBackupsIsNotProtectedAndHasNothingToRestore) {
   ASSERT_OK_AND_ASSIGN(const StatusResult status, Status(NeverBackedUp()));
   EXPECT_EQ(ToJson(status)["protected"], false);
   EXPECT_FALSE(status.verdict.rpo.has_value());
-  EXPECT_EQ(ExitOf(Plan(NeverBackedUp(), {}).status()), kGap);
+  EXPECT_EQ(ExitOf(PlanByHand(NeverBackedUp(), {}).status()), kGap);
   EXPECT_EQ(ExitOf(Drill(NeverBackedUp(), {.point = {.at = "random"}}).status()), kGap);
 }
 

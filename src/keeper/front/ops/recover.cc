@@ -548,11 +548,8 @@ nlohmann::json ToJson(const RecoverResult& result) {
   nlohmann::json out = {{"action", recover::ActionName(journal.action)},
                         {"members", recover::MembersJson(result.plan.members)},
                         {"steps", nlohmann::json::array()}};
-  for (const engine::Step& step : result.plan.supply)
-    out["steps"].push_back({{"name", step.title}});
-  for (const recover::Step& step : result.plan.steps) {
-    out["steps"].push_back({{"name", recover::StepTitle(step.kind)}});
-  }
+  for (const recover::Step& step : result.plan.steps)
+    out["steps"].push_back({{"name", step.work.title}});
   if (journal.revision > 0) out["revision"] = journal.revision;
   if (const std::string lost = recover::LossText(journal); !lost.empty()) out["lost"] = lost;
   return out;

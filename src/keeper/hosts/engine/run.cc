@@ -60,20 +60,18 @@ void TakeSteps(const Fleet& fleet, const Operator& person, const std::string& to
                   [&](const std::string& name, const std::string& value) {
                     return journal.Record({{name, value}}, /*done=*/false);
                   });
-  outcome->end = Outcome::End::kFailed;
-  for (size_t i = 0; i < steps.size(); ++i) {
-    if (!steps[i].question.empty() && !person.confirm(steps[i].question + "\n")) {
-      outcome->end = Outcome::End::kDeclined;
-      return;
-    }
-    const base::Duration began = fleet.clock().Monotonic();
-    outcome->failure =
-        base::Annotate(stepper.Take(steps[i], i + 1, steps.size()), fmt::format("step {}", i + 1));
-    if (!outcome->failure.ok()) return;
-    outcome->taken.push_back({steps[i].title, fleet.clock().Monotonic() - began});
+  bool declined = false;
+  const auto ask = [&](size_t i) {
+    declined = !steps[i].question.empty() && !person.confirm(steps[i].question + "\n");
+    return declined ? absl::CancelledError("declined") : absl::OkStatus();
+  };
+  const absl::Status taken = stepper.TakeAll(steps, steps.size(), ask, &outcome->taken);
+  if (declined) {
+    outcome->end = Outcome::End::kDeclined;
+    return;
   }
-  outcome->failure = journal.Record({}, /*done=*/true);
-  if (outcome->failure.ok()) outcome->end = Outcome::End::kDone;
+  outcome->failure = taken.ok() ? journal.Record({}, /*done=*/true) : taken;
+  outcome->end = outcome->failure.ok() ? Outcome::End::kDone : Outcome::End::kFailed;
 }
 
 }  // namespace

@@ -32,11 +32,6 @@ struct Job {
   std::function<absl::StatusOr<Plan>(const Fleet&, const Survey&)> plan;
 };
 
-struct Taken {
-  std::string title;
-  base::Duration took{0};
-};
-
 struct Outcome {
   enum class End {
     kNothingToDo,

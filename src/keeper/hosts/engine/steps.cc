@@ -131,6 +131,17 @@ absl::Status Stepper::Take(const Step& step, size_t number, size_t count) {
   return told;
 }
 
+absl::Status Stepper::TakeAll(const std::vector<Step>& steps, size_t count,
+                              absl::FunctionRef<absl::Status(size_t)> before,
+                              std::vector<Taken>* taken) {
+  for (size_t i = 0; i < steps.size(); ++i) {
+    RETURN_IF_ERROR(before(i));
+    RETURN_IF_ERROR(base::Annotate(Take(steps[i], i + 1, count), fmt::format("step {}", i + 1)));
+    taken->push_back({steps[i].title, fleet_.clock().Monotonic() - began_});
+  }
+  return absl::OkStatus();
+}
+
 absl::Status CheckRoom(const Fleet& fleet, const Plan& plan) {
   std::map<std::string, std::map<std::string, uint64_t>> needs;  // by destination and path
   for (const Room& room : plan.room) needs[room.destination][room.path] += room.bytes;

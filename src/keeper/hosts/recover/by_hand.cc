@@ -46,7 +46,7 @@ class RunbookWriter {
   std::vector<RunbookStep> Write() const {
     std::vector<RunbookStep> steps;
     for (const Step& step : plan_.steps) {
-      RunbookStep written{.title = StepTitle(step.kind) + "."};
+      RunbookStep written{.title = step.work.title + "."};
       // `apply` restores and swaps in one command.
       if (step.kind == Step::Kind::kSwap) written = RestoreStep();
       for (const size_t i : step.members) {

@@ -4,6 +4,7 @@
 #include <optional>
 #include <utility>
 
+#include "base/status.h"
 #include "capture/quorum.h"
 
 namespace recover {
@@ -47,6 +48,29 @@ Observations ObserveEndpoints(Known known, const capture::ClusterView& view,
   for (const Roster::Entry& entry : RosterOf(seen, {}).entries)
     seen.hosts.try_emplace(entry.destination);
   return seen;
+}
+
+absl::StatusOr<Course> CourseOf(const Observations& seen, Quorum quorum, bool insists) {
+  const absl::StatusOr<Plan> decided = Decide(seen, {.to = insists ? "latest" : ""});
+  Course course{.is_alive = quorum != Quorum::kNone};
+  if (absl::IsAlreadyExists(decided.status())) {
+    if (!course.is_alive) return decided.status();
+    course.refusal = base::Message(decided.status());
+  }
+  if (!decided.ok()) return course;
+  const bool restores = decided->journal.action == Action::kRestore;
+  if (quorum == Quorum::kShown) course.is_alive = !restores;
+  if (restores == course.is_alive) return course;
+  if (quorum == Quorum::kShown && !restores) course.repair = *decided;
+  for (const Member& member : decided->members) {
+    if (!seen.hosts.at(member.destination).response) course.unseen.push_back(member.seat.name);
+  }
+  if (!decided->journal.set_aside.empty()) course.gives_up = LossText(decided->journal);
+  return course;
+}
+
+absl::StatusOr<Plan> RestoreOnto(std::vector<catalog::Member> members, const std::string& to) {
+  return Decide(ObserveEndpoints({.members = std::move(members)}, {}, {}), {.to = to});
 }
 
 }  // namespace recover

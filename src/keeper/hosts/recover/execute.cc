@@ -99,36 +99,39 @@ class Executor {
         stepper_(fleet, progress, plan->journal.token) {}
 
   absl::StatusOr<Executed> Run(absl::FunctionRef<absl::Status()> before_keepers) {
-    size_t number = 0;
-    for (const engine::Step& step : plan_.supply) {
-      const base::Duration began = fleet_.clock().Monotonic();
-      const absl::Status taken = stepper_.Take(step, ++number, plan_.StepCount());
-      RETURN_IF_ERROR(base::Annotate(taken, fmt::format("step {}", number)));
-      executed_.steps.push_back({.name = step.title, .took = fleet_.clock().Monotonic() - began});
-    }
-    RETURN_IF_ERROR(FinishEarlierCommit());
-    RETURN_IF_ERROR(RecordJournal(fleet_, plan_));
-    bool called = false;
+    std::vector<engine::Step> steps;
+    steps.reserve(plan_.steps.size());
     for (const Step& step : plan_.steps) {
-      if (step.kind > Step::Kind::kStartApiServers && !std::exchange(called, true))
-        RETURN_IF_ERROR(before_keepers());
-      const std::string title = StepTitle(step.kind);
-      const base::Duration began = fleet_.clock().Monotonic();
-      const absl::Status taken = Take(step, ++number);
-      // Kubernetes comes first; the checks report this.
-      if (step.kind == Step::Kind::kStartKeepers) {
-        executed_.keepers = taken;
-      } else {
-        RETURN_IF_ERROR(base::Annotate(taken, fmt::format("step {}", number)));
+      engine::Step& work = steps.emplace_back(step.work);
+      if (step.kind != Step::Kind::kSupply) work.tasks = TasksOf(step);
+    }
+    bool begun = false, serves = false;
+    // What is due before a step of that kind, and at the latest after the last step.
+    const auto reach = [&](Step::Kind kind) -> absl::Status {
+      if (kind != Step::Kind::kSupply && !std::exchange(begun, true)) {
+        RETURN_IF_ERROR(FinishEarlierCommit());
+        RETURN_IF_ERROR(RecordJournal(fleet_, plan_));
       }
-      const base::Duration took = fleet_.clock().Monotonic() - began;
-      executed_.steps.push_back({.name = title, .took = took});
-      if (step.kind == Step::Kind::kStop || step.kind == Step::Kind::kStart ||
-          step.kind == Step::Kind::kAwait || step.kind == Step::Kind::kStartApiServers) {
-        executed_.waited_for_services += took;
+      if (kind > Step::Kind::kStartApiServers && !std::exchange(serves, true))
+        return before_keepers();
+      return absl::OkStatus();
+    };
+    const auto before = [&](size_t i) -> absl::Status {
+      RETURN_IF_ERROR(reach(plan_.steps[i].kind));
+      if (plan_.steps[i].kind != Step::Kind::kSwap) return absl::OkStatus();
+      return base::Annotate(Commit(), fmt::format("step {}", i + 1));
+    };
+    std::vector<engine::Taken> taken;
+    RETURN_IF_ERROR(stepper_.TakeAll(steps, plan_.StepCount(), before, &taken));
+    RETURN_IF_ERROR(reach(Step::Kind::kStartKeepers));
+    for (size_t i = 0; i < taken.size(); ++i) {
+      executed_.steps.push_back({.name = taken[i].title, .took = taken[i].took});
+      const Step::Kind kind = plan_.steps[i].kind;
+      if (kind == Step::Kind::kStop || kind == Step::Kind::kStart || kind == Step::Kind::kAwait ||
+          kind == Step::Kind::kStartApiServers) {
+        executed_.waited_for_services += taken[i].took;
       }
     }
-    if (!called) RETURN_IF_ERROR(before_keepers());
     // Checks that fail or are given up must not make a loss in a month a part of this recovery.
     if (executed_.keepers.ok()) {
       plan_.journal.closes = fleet_.clock().Wall() + kSameRequestWithin;
@@ -141,12 +144,6 @@ class Executor {
   absl::Status Change(const Member& member, const std::string& script) const {
     const base::Duration timeout = fleet_.options().timeout + Transfer().timeout;
     return fleet_.remote(member.destination).Change(script, {.timeout = timeout});
-  }
-
-  absl::Status Take(const Step& step, size_t number) {
-    const engine::Step typed{.title = StepTitle(step.kind), .tasks = TasksOf(step)};
-    if (step.kind == Step::Kind::kSwap) RETURN_IF_ERROR(Commit());
-    return stepper_.Take(typed, number, plan_.StepCount());
   }
 
   std::vector<engine::Task> TasksOf(const Step& step) {
@@ -165,6 +162,8 @@ class Executor {
     };
     const auto call = [&](auto work) { tasks.push_back({.action = Call{work}}); };
     switch (step.kind) {
+      case Step::Kind::kSupply:
+        break;
       case Step::Kind::kStop:
         each("stopped", [&](const Member& one) {
           return Script{StopScript(one.setup, fleet_.options().timeout)};
@@ -207,13 +206,25 @@ class Executor {
         });
         break;
       case Step::Kind::kStartKeepers:
-        each("started", [](const Member& one) {
-          const std::optional<config::Config> config = KeeperConfigOf(one.files, one.setup);
-          return Script{StartKeeperScript(one.setup, config.value_or(config::Config()))};
-        });
+        call([this, &step](const Doing&) { return StartKeepers(step); });
         break;
     }
     return tasks;
+  }
+
+  // With the files that they have by now. Kubernetes comes first; the checks report a failure.
+  absl::Status StartKeepers(const Step& step) {
+    std::vector<engine::Task> tasks;
+    for (const size_t i : step.members) {
+      const Member& one = plan_.members[i];
+      const std::optional<config::Config> config = KeeperConfigOf(one.files, one.setup);
+      tasks.push_back(
+          {one.seat.name, one.destination,
+           engine::Script{StartKeeperScript(one.setup, config.value_or(config::Config()))},
+           "started"});
+    }
+    executed_.keepers = stepper_.Do(tasks);
+    return absl::OkStatus();
   }
 
   // Restored data that waits beside the old may be the only copy of the last writes. It goes into

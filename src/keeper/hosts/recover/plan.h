@@ -46,6 +46,7 @@ struct Member {
 
 struct Step {
   enum class Kind {
+    kSupply,  // programs and images; see supplies.h
     kStop,
     kPutBackFiles,
     kRestore,  // beside the old data
@@ -60,8 +61,9 @@ struct Step {
   };
   Kind kind = Kind::kStop;
   std::vector<size_t> members;  // indexes into Plan::members
+  // Has its title. Only a kSupply has its tasks already: Execute() makes the others.
+  engine::Step work;
 };
-std::string StepTitle(Step::Kind kind);
 
 struct Plan {
   Journal journal;  // what the hosts are told before the first step; has the action
@@ -69,7 +71,6 @@ struct Plan {
   bool by_hand = false;  // no host was read, so any may have an API server; see assume.h
   std::vector<Member> members;
   std::vector<Step> steps;
-  std::vector<engine::Step> supply;  // programs and images, before those steps; see supplies.h
   std::vector<std::string> warnings;
   bool doubts = false;       // a member with data did not respond, and may have come up since
   bool ends_others = false;  // the timelines of other clusters, from `journal.replaces` on
@@ -77,7 +78,7 @@ struct Plan {
   // Whether no host of the old cluster is part of it, so that nobody has seen that cluster stop.
   bool LeavesAllHosts() const;
   // The checks are the last.
-  size_t StepCount() const { return supply.size() + steps.size() + 1; }
+  size_t StepCount() const { return steps.size() + 1; }
 };
 
 struct Request {

@@ -55,21 +55,6 @@ std::string MemberTable(const std::vector<Member>& members) {
 
 }  // namespace
 
-std::string StepTitle(Step::Kind kind) {
-  constexpr const char* kTitles[] = {"Stop the API servers and the old members",
-                                     "Put back missing certificates and configuration files",
-                                     "Restore the members, beside their old data",
-                                     "Move the old data aside, and the restored data into place",
-                                     "Start the members",
-                                     "Wait until the members are healthy",
-                                     "Remove the lost members from the cluster",
-                                     "Move the old data aside, join as a learner, and promote",
-                                     "Start the API servers",
-                                     "Label the new nodes, and delete those of the gone hosts",
-                                     "Start the keepers"};
-  return kTitles[static_cast<size_t>(kind)];
-}
-
 std::string PlanText(const Plan& plan, const std::string& cluster) {
   const Journal& journal = plan.journal;
   std::string out = text::Escape(Headline(plan, cluster)) + "\n";
@@ -102,13 +87,11 @@ std::string PlanText(const Plan& plan, const std::string& cluster) {
                               restore::kOldDataPrefix, journal.token));
   lines.emplace_back();
   size_t number = 0;
-  for (const engine::Step& step : plan.supply)
-    lines.push_back(fmt::format("{:2}. {}", ++number, step.title));
-  for (size_t i = 0; i < plan.steps.size(); ++i) {
+  for (const Step& step : plan.steps) {
     std::vector<std::string> names;
-    for (const size_t member : plan.steps[i].members)
-      names.push_back(plan.members[member].seat.name);
-    lines.push_back(fmt::format("{:2}. {}{}{}", ++number, StepTitle(plan.steps[i].kind),
+    names.reserve(step.members.size());
+    for (const size_t member : step.members) names.push_back(plan.members[member].seat.name);
+    lines.push_back(fmt::format("{:2}. {}{}{}", ++number, step.work.title,
                                 names.empty() ? "" : ": ", fmt::join(names, ", ")));
   }
   lines.push_back(fmt::format("{:2}. Check the cluster", plan.StepCount()));

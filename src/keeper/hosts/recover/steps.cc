@@ -7,6 +7,25 @@
 #include "recover/plan.h"
 
 namespace recover {
+namespace {
+
+const char* StepTitle(Step::Kind kind) {
+  constexpr const char* kTitles[] = {"",  // each supply has its own
+                                     "Stop the API servers and the old members",
+                                     "Put back missing certificates and configuration files",
+                                     "Restore the members, beside their old data",
+                                     "Move the old data aside, and the restored data into place",
+                                     "Start the members",
+                                     "Wait until the members are healthy",
+                                     "Remove the lost members from the cluster",
+                                     "Move the old data aside, join as a learner, and promote",
+                                     "Start the API servers",
+                                     "Label the new nodes, and delete those of the gone hosts",
+                                     "Start the keepers"};
+  return kTitles[static_cast<size_t>(kind)];
+}
+
+}  // namespace
 
 bool Plan::LeavesAllHosts() const {
   const auto is_new = [&](const Member& one) {
@@ -60,7 +79,8 @@ std::vector<Step> StepsOf(const Plan& plan) {
   // A cluster takes one learner at a time.
   for (const Treatment treatment : {kPromote, kReplace}) {
     for (size_t i = 0; i < plan.members.size(); ++i) {
-      if (plan.members[i].treatment == treatment) steps.push_back({Kind::kJoin, {i}});
+      if (plan.members[i].treatment == treatment)
+        steps.push_back({.kind = Kind::kJoin, .members = {i}});
     }
   }
 
@@ -86,6 +106,7 @@ std::vector<Step> StepsOf(const Plan& plan) {
                                  (!one.seat.former_addresses.empty() && one.treatment != kKeep) ||
                                  !plan.journal.retired.empty());
   });
+  for (Step& step : steps) step.work.title = StepTitle(step.kind);
   return steps;
 }
 

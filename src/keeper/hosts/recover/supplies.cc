@@ -66,7 +66,10 @@ class SupplyPlanner {
     AddPrograms();
     RETURN_IF_ERROR(engine::CheckRoom(fleet_, supply_));
     plan_.warnings.insert(plan_.warnings.end(), supply_.warnings.begin(), supply_.warnings.end());
-    plan_.supply = std::move(supply_.steps);
+    auto next = plan_.steps.begin();
+    for (engine::Step& step : supply_.steps)
+      next =
+          plan_.steps.insert(next, Step{.kind = Step::Kind::kSupply, .work = std::move(step)}) + 1;
     return absl::OkStatus();
   }
 

@@ -17,8 +17,8 @@ struct Supplies {
   std::string version;     // of the programs to bring
 };
 
-// Sets the plan's `supply`, and changes no host. FailedPrecondition if a member could not start.
-// What only a keeper would lack is a warning: the cluster comes first.
+// Puts its steps first in the plan, and changes no host. FailedPrecondition if a member could not
+// start. What only a keeper would lack is a warning: the cluster comes first.
 absl::Status PlanSupply(const engine::Fleet& fleet, const Supplies& supplies, Plan* plan);
 
 }  // namespace recover

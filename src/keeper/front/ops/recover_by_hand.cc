@@ -1,4 +1,4 @@
-#include "ops/plan.h"
+#include "ops/recover_by_hand.h"
 
 #include <fmt/format.h>
 #include <fmt/ranges.h>
@@ -9,7 +9,6 @@
 
 #include "agent/history.h"
 #include "base/status.h"
-#include "base/time_text.h"
 #include "capture/membership.h"
 #include "capture/quorum.h"
 #include "catalog/breaks.h"
@@ -27,7 +26,6 @@
 #include "restore/database.h"
 #include "restore/host_bundles.h"
 #include "restore/members.h"
-#include "text/escape.h"
 
 namespace ops {
 namespace {
@@ -78,12 +76,7 @@ recover::Observations ObservationsOf(const absl::StatusOr<Backups>& backups, con
   return recover::ObserveEndpoints(std::move(known), survey.view, silent);
 }
 
-void NoteUnseenHosts(const Context& context, const recover::Observations& seen,
-                     const recover::Plan& decided) {
-  std::vector<std::string> names;
-  for (const recover::Member& member : decided.members) {
-    if (!seen.hosts.at(member.destination).response) names.push_back(member.seat.name);
-  }
+void NoteUnseenHosts(const Context& context, const std::vector<std::string>& names) {
   if (names.empty()) return;
   context.messages.Note(fmt::format(
       "this plan assumes that the data of {} is lost, since {}. If a member is only stopped, start "
@@ -138,7 +131,7 @@ absl::StatusOr<std::vector<recover::RunbookStep>> ReplacementSteps(
   return recover::StepsByHand(plan, particulars);
 }
 
-ClusterAlive AliveCluster(const Context& context, const Survey& survey) {
+recover::ClusterAlive AliveCluster(const Context& context, const Survey& survey) {
   std::vector<std::string> endpoints;
   endpoints.reserve(survey.answering.size());
   for (const capture::MemberState& member : survey.answering) endpoints.push_back(member.endpoint);
@@ -236,11 +229,12 @@ std::vector<std::string> CheckDecryption(Messages& messages,
 }
 
 // Empty `members`: those that a member has `listed`, or else those recorded in the backup.
-absl::StatusOr<Recovery> MakeRecovery(const Context& context, const PlanRequest& request,
-                                      bool rolls_back, const Backups& backups,
-                                      const catalog::RestorePoint& point, const Survey& survey,
-                                      std::vector<cluster::Member> members,
-                                      const std::vector<cluster::Member>& listed) {
+absl::StatusOr<recover::Recovery> MakeRecovery(const Context& context, const PlanRequest& request,
+                                               bool rolls_back, const Backups& backups,
+                                               const catalog::RestorePoint& point,
+                                               const Survey& survey,
+                                               std::vector<cluster::Member> members,
+                                               const std::vector<cluster::Member>& listed) {
   const catalog::Inventory& inventory = backups.inventory();
   const restore::Plan materials = PlanFor(context, backups, point);
   RecordingFetcher fetcher(context, backups);
@@ -268,7 +262,7 @@ absl::StatusOr<Recovery> MakeRecovery(const Context& context, const PlanRequest&
     loss = restore::CountLoss(inventory, point, {});
   }
 
-  Recovery recovery{
+  recover::Recovery recovery{
       .particulars = {.access = RunbookAccess(context, point),
                       .restoration = {.cluster = context.cluster.name,
                                       .timeline = point.timeline,
@@ -285,15 +279,13 @@ absl::StatusOr<Recovery> MakeRecovery(const Context& context, const PlanRequest&
       .bytes_to_fetch = materials.bytes_to_fetch,
       .proof_revision = point.proven == nullptr ? 0 : point.proof.to};
 
-  // Each `apply` checks for itself that the old members have stopped.
-  recover::Known onto;
+  std::vector<catalog::Member> onto;
+  onto.reserve(members.size());
   for (const cluster::Member& one : members)
-    onto.members.push_back({one.id, one.name, one.peer_urls, one.client_urls});
-  ASSIGN_OR_RETURN(recovery.plan, recover::Decide(recover::ObserveEndpoints(onto, {}, {}),
-                                                  {.to = rolls_back ? point.Text() : "latest"}));
+    onto.push_back({one.id, one.name, one.peer_urls, one.client_urls});
+  ASSIGN_OR_RETURN(recovery.plan, recover::RestoreOnto(onto, rolls_back ? point.Text() : "latest"));
   std::vector<restore::HostBundle>& bundles = recovery.particulars.bundles;
-  RETURN_IF_ERROR(
-      recover::Assume(AssumptionsOf(context, request, bundles, onto.members), &recovery.plan));
+  RETURN_IF_ERROR(recover::Assume(AssumptionsOf(context, request, bundles, onto), &recovery.plan));
   // Once every member has a bundle, the others are of hosts and state directories that are gone.
   const auto is_used = [&](const std::string& name) {
     return std::ranges::count(recovery.plan.members, name, &recover::Member::bundle) > 0;
@@ -304,95 +296,38 @@ absl::StatusOr<Recovery> MakeRecovery(const Context& context, const PlanRequest&
   return recovery;
 }
 
-std::string RecoveryText(const Recovery& recovery) {
-  const bool rollback = recovery.plan.journal.action == recover::Action::kRollBack;
-  std::string out;
-  const auto comment = [&](const std::string& line) { out += "# " + text::Escape(line) + "\n"; };
-  const recover::Restoration& agreed = recovery.particulars.restoration;
-  comment(fmt::format("{} of {} to revision {} (written by {}).",
-                      rollback ? "Rollback" : "Recovery", agreed.cluster, agreed.revision,
-                      base::Rfc3339(recovery.seen, 0)));
-  if (rollback)
-    comment("The cluster is healthy: what it writes until it is stopped is lost as well.");
-  comment(fmt::format("Lost: {}.", recovery.loss.Text()));
-  comment(fmt::format("Users and roles are those of the snapshot of {}; leases restart their TTL.",
-                      base::Rfc3339(recovery.snapshot_time, 0)));
-  comment(fmt::format("The revision is bumped to {} and marked compacted, so clients relist.",
-                      agreed.bump_to));
-  out += recover::StepsText(recover::StepsByHand(recovery.plan, recovery.particulars),
-                            recovery.recover_command) +
-         "\n";
-  comment("New addresses go into the keeper's `endpoints`. Its next snapshot begins a timeline.");
-  comment("Until then `status` reports a diverged history, and prints the command that ends it.");
-  comment(
-      "If the keeper's host was lost too, run `init` as before, with --kit in place of --store.");
-  comment(fmt::format(
-      "To go back, if the members had data: stop them, and swap each one's data with what is in {} "
-      "inside its data and WAL directories.",
-      recover::OldDataName(agreed)));
-  return out;
-}
-
-nlohmann::json RecoveryJson(const Recovery& recovery) {
-  const recover::Particulars& told = recovery.particulars;
-  nlohmann::json json = recover::RestorationJson(told.restoration);
-  json.update({{"seen", base::Rfc3339(recovery.seen)},
-               {"revisions_lost", nullptr},
-               {"loss_exact", recovery.loss.exact},
-               {"rollback", recovery.plan.journal.action == recover::Action::kRollBack},
-               {"data_dir", recovery.plan.members.front().setup.member.data_dir},
-               {"bytes_to_fetch", recovery.bytes_to_fetch},
-               {"proof_revision", recovery.proof_revision},
-               {"bundle", told.bundles.empty() ? std::string() : told.bundles.front().name},
-               {"undecryptable", told.undecryptable},
-               {"steps", recover::RunbookJson(recover::StepsByHand(recovery.plan, told))}});
-  if (recovery.loss.exact || recovery.loss.revisions > 0)
-    json["revisions_lost"] = recovery.loss.revisions;
-  for (const recover::Member& member : recovery.plan.members) {
-    const engine::MemberSetup& setup = member.setup.member;
-    json["members"][setup.name] = fmt::format("{}", fmt::join(setup.peer_urls, ","));
-    json["hosts"][setup.name] = {{"data_dir", setup.data_dir},
-                                 {"wal_dir", setup.wal_dir},
-                                 {"owner", setup.owner},
-                                 {"bundle", member.bundle}};
-  }
-  if (!recovery.file.empty()) json["file"] = recovery.file;
-  return json;
-}
-
 // For `latest`. Nothing: the members have to be restored.
-absl::StatusOr<std::optional<ClusterAlive>> PlanWithoutRestore(
+absl::StatusOr<std::optional<recover::ClusterAlive>> PlanWithoutRestore(
     const Context& context, const PlanRequest& request, const absl::StatusOr<Backups>& backups,
     const Survey& survey, const recover::Observations& seen) {
-  const auto decided = recover::Decide(seen, {.to = request.point_given ? "latest" : ""});
-  const bool refused = absl::IsAlreadyExists(decided.status());
-  if (refused && !survey.has_quorum) return WithExit(kUnsafe, decided.status());
-  const bool restores = decided.ok() && decided->journal.action == recover::Action::kRestore;
-  // A member that knows a leader may have been too slow to show its quorum.
   const std::optional<capture::HistoryMark> live = LiveOf(survey.view).cluster;
-  const bool proven = live.has_value() && live->quorum && !live->members.empty();
-  const bool alive = survey.has_quorum && !(restores && proven);
-  if (decided.ok() && restores != alive) NoteUnseenHosts(context, seen, *decided);
-  if (decided.ok() && restores != alive && !decided->journal.set_aside.empty())
-    context.messages.Warn("this plan gives up " + recover::LossText(decided->journal));
+  const bool shown = live.has_value() && live->quorum && !live->members.empty();
+  const recover::Quorum quorum = !survey.has_quorum ? recover::Quorum::kNone
+                                 : shown            ? recover::Quorum::kShown
+                                                    : recover::Quorum::kLeaderKnown;
+  const auto course = recover::CourseOf(seen, quorum, request.point_given);
+  if (!course.ok()) return WithExit(kUnsafe, course.status());
+  NoteUnseenHosts(context, course->unseen);
+  if (!course->gives_up.empty()) context.messages.Warn("this plan gives up " + course->gives_up);
   // After a break in history, FindPoint says what to do.
-  if (!alive || (backups.ok() && catalog::FindAlarm(backups->inventory()))) return std::nullopt;
+  if (!course->is_alive || (backups.ok() && catalog::FindAlarm(backups->inventory())))
+    return std::nullopt;
 
   if (!backups.ok())
     context.messages.Warn(
         fmt::format("the backups cannot be read: {}", base::Message(backups.status())));
-  if (refused) context.messages.Warn(std::string(base::Message(decided.status())));
-  ClusterAlive result = AliveCluster(context, survey);
-  if (decided.ok() && proven) {
+  if (!course->refusal.empty()) context.messages.Warn(course->refusal);
+  recover::ClusterAlive result = AliveCluster(context, survey);
+  if (course->repair.has_value()) {
     ASSIGN_OR_RETURN(result.steps,
-                     ReplacementSteps(context, request, backups, *decided, live->members));
+                     ReplacementSteps(context, request, backups, *course->repair, live->members));
   }
   return result;
 }
 
 }  // namespace
 
-absl::StatusOr<PlanResult> Plan(const Context& context, const PlanRequest& request) {
+absl::StatusOr<recover::Printout> PlanByHand(const Context& context, const PlanRequest& request) {
   std::vector<cluster::Member> members;
   if (!request.members.empty()) {
     auto parsed = restore::ParseMembers(request.members);
@@ -427,7 +362,7 @@ absl::StatusOr<PlanResult> Plan(const Context& context, const PlanRequest& reque
   const recover::Observations seen = ObservationsOf(backups, survey);
   if (latest) {
     ASSIGN_OR_RETURN(const auto alive, PlanWithoutRestore(context, request, backups, survey, seen));
-    if (alive.has_value()) return PlanResult(*alive);
+    if (alive.has_value()) return recover::Printout(*alive);
   }
   RETURN_IF_ERROR(backups.status());
 
@@ -443,46 +378,15 @@ absl::StatusOr<PlanResult> Plan(const Context& context, const PlanRequest& reque
       ReadingCommand(context, "recover") +
       (latest ? "" : fmt::format(" --to {} --timeline {}", point.Text(), point.timeline.Name()));
   recovery->file = request.out_file;
-  PlanResult result = *std::move(recovery);
+  recover::Printout result = *std::move(recovery);
 
   if (!request.out_file.empty()) {
     const std::string json =
-        ToJson(result).dump(2, ' ', false, nlohmann::json::error_handler_t::replace);
+        recover::PrintoutJson(result).dump(2, ' ', false, nlohmann::json::error_handler_t::replace);
     RETURN_IF_ERROR(WithExit(
         kUsage, base::WriteFileAtomically(context.env.files, request.out_file, json + "\n", 0600)));
   }
   return result;
-}
-
-nlohmann::json ToJson(const PlanResult& result) {
-  if (const auto* alive = std::get_if<ClusterAlive>(&result)) {
-    return {{"alive", true},
-            {"answering", alive->answering},
-            {"endpoints", alive->endpoints},
-            {"steps", recover::RunbookJson(alive->steps)}};
-  }
-  return RecoveryJson(std::get<Recovery>(result));
-}
-
-std::string ToText(const PlanResult& result) {
-  if (const auto* recovery = std::get_if<Recovery>(&result)) return RecoveryText(*recovery);
-  const ClusterAlive& alive = std::get<ClusterAlive>(result);
-  if (!alive.steps.empty()) {
-    return "# The cluster is alive. Do not restore: these steps replace the members that "
-           "failed.\n" +
-           recover::StepsText(alive.steps, alive.recover_command);
-  }
-  return fmt::format(
-      "The cluster is alive: {1} of {2} endpoints respond and there is a leader. Do not "
-      "restore.\nTo roll it back anyway, give --to a revision or a time.\n"
-      "If a member has failed, `{3}` replaces it. By hand:\n"
-      "  1. {0} member list -w table        # shows its ID, NAME and PEER-URL\n"
-      "  2. {0} member remove ID\n"
-      "  3. {0} member add NAME --peer-urls PEER-URL --learner\n"
-      "  4. on its host: move the old data directory away, then start the server with\n"
-      "     --initial-cluster-state existing and the --initial-cluster that step 3 printed\n"
-      "  5. {0} member promote ID           # the new ID, once it has caught up\n",
-      alive.ctl_command, alive.answering, alive.endpoints, alive.recover_command);
 }
 
 }  // namespace ops
