@@ -409,16 +409,23 @@ def test_the_backups_of_a_keeper_that_records_no_retention_are_kept(set_up, adop
     assert old["name"] in site.run("prune", "--shorten", "--config", config, "-o", "json").out
 
 
-def test_a_kit_and_a_store_of_release_0_4_open(site):
+@pytest.mark.parametrize("archive", ["kit-0.4", "kit-0.4-file-keys"])
+def test_a_kit_and_a_store_of_release_0_4_open(site, archive):
     """See tests/data/keeper/README.md."""
-    subprocess.run(["tar", "--no-same-owner", "-xf", ROOT / "tests/data/keeper/kit-0.4.tar.xz", "-C", site.folder], check=True)
+    subprocess.run(["tar", "--no-same-owner", "-xf", ROOT / f"tests/data/keeper/{archive}.tar.xz", "-C", site.folder], check=True)
     source = ["--kit", site.kit, "--store", "new"]
-    assert set(site.run("verify", "--all", "--deep", *source, "-o", "json").json) == {"trade", "search"}
+    assert set(site.run("verify", "--all", "--deep", *source, "-o", "json").json) - {"ops"} == {"trade", "search"}
     for name, revision, value in json.loads((site.folder / "expected.json").read_text()):
         assert site.value(name, "--at", revision, *source) == value
     assert site.value("trade", "--at", 2, *source[2:], "--identity", "identity", "--trust-any-signer") == "early"
     assert len(site.run("drill", "history", "trade", *source, "-o", "json").json) == 1
     assert "drill run" in site.run("audit", "trade", *source).out
+    if archive == "kit-0.4":
+        return
+    assert site.value("ops", *source) == "search"
+    assert site.value("trade", "--at", 2, *source[2:], "--identity", "added", "--trust-any-signer") == "early"
+    next(site.folder.glob("new/trade=setup/kit/list-*")).unlink()
+    site.run("verify", "trade", *source, code=DAMAGED)
 
 
 @pytest.mark.parametrize("job, step", [(["keys", "rotate", "--stolen"], 5), (["store", "move", "new"], 7), *(
