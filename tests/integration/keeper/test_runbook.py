@@ -74,9 +74,12 @@ def test_a_healthy_cluster_is_rolled_back(kind, new_control_plane):
     # A command that is pasted twice must not replace the new member.
     again = hosts[0].shell(next(line for line in runbook.splitlines() if " apply " in line))
     assert again.returncode == UNSAFE and "restored already" in again.stderr, again
-    for host in hosts:
-        host.ok("engram-keeper bundle extract --into \"$PWD/out\"")
-        assert (host.root / "out" / host.pki.relative_to("/") / "member.crt").read_bytes() == (host.pki / "member.crt").read_bytes()
+    # The hosts share a name, so a later one's bundle may be of an earlier one's new state directory.
+    extract, (first, *_, last) = "engram-keeper bundle extract --into \"$PWD/out\"", hosts
+    unsure = first.shell(extract)
+    assert unsure.returncode == UNSAFE and unsure.stderr.count("--point") == 3, unsure
+    last.ok(extract)
+    assert (last.root / "out" / last.pki.relative_to("/") / "member.crt").read_bytes() == (last.pki / "member.crt").read_bytes()
 
 
 @pytest.mark.slow
