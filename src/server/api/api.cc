@@ -19,9 +19,9 @@
 namespace api {
 namespace {
 
-constexpr size_t kHelperQueueMax = 1024;
+constexpr size_t kDiskHelperQueueMax = 1024;
 // Ordinary lists all come at once when an API server starts, or after a pause of the leader.
-constexpr size_t kPageHelperQueueMax = 1 << 16;
+constexpr size_t kReadQueueMax = 1 << 16;
 constexpr size_t kPeerHelperQueueMax = 32;
 // The gRPC limit lies this much above the limit of a request.
 constexpr uint64_t kGrpcOverheadBytes = 512 * 1024;
@@ -48,10 +48,10 @@ bool FollowsALeader(const member::Member& member) {
 Api::Api(member::Member& member, net::LoopPool& loops, ServerMetrics& server_metrics,
          base::Metrics& metrics, ApiOptions options, HttpOptions http_options)
     : options_(std::move(options)), server_metrics_(server_metrics), member_(member) {
-  helpers_ = std::make_unique<HelperPool>(options_.helpers, kHelperQueueMax);
+  helpers_ = std::make_unique<HelperPool>(options_.helpers, kReadQueueMax);
   peer_helpers_ = std::make_unique<HelperPool>(options_.helpers, kPeerHelperQueueMax);
-  disk_helpers_ = std::make_unique<HelperPool>(options_.helpers, kHelperQueueMax);
-  page_helpers_ = std::make_unique<HelperPool>(2 * options_.helpers, kPageHelperQueueMax);
+  disk_helpers_ = std::make_unique<HelperPool>(options_.helpers, kDiskHelperQueueMax);
+  page_helpers_ = std::make_unique<HelperPool>(2 * options_.helpers, kReadQueueMax);
   answers_ = std::make_unique<Answers>(loops);
   member.set_response_sink(*answers_);
   context_ = std::make_unique<Context>(

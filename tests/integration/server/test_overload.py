@@ -37,8 +37,9 @@ def test_thousands_of_small_reads_that_waited_at_a_follower_are_all_answered(clu
     fill(leader, "small/", 120)
     fill(leader, "other/", 1200)
     newest_first = PREFIX + field(3, 1) + field(5, 2) + field(6, 2)
+    of_many_keys = field(1, b"other/") + field(2, b"other0") + field(3, 1) + field(5, 2) + field(6, 2)
 
-    for method, message in (("Range", PREFIX), ("Range", newest_first), ("Txn", field(2, field(1, PREFIX)))):
+    for method, message in (("Range", PREFIX), ("Range", newest_first), ("Range", of_many_keys), ("Txn", field(2, field(1, PREFIX)))):
         before = started(follower, method)
         leader.pause()
         with concurrent.futures.ThreadPoolExecutor() as pool:
