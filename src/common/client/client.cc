@@ -41,6 +41,7 @@ bool MayRepeat(std::string_view method) {
 }
 
 constexpr std::string_view kOldAuthRevision = "etcdserver: revision of auth store is old";
+constexpr std::string_view kAuthIsOff = "etcdserver: authentication is not enabled";
 
 constexpr std::string_view kRefusedByLearner = "etcdserver: rpc not supported for learner";
 
@@ -110,6 +111,11 @@ class GrpcClient final : public Client {
                                                      const CallOptions& options) override {
     const Deadline deadline = DeadlineAfter(options.timeout);
     if (options_.on_attempt_failed) ReportTlsFailure(method, deadline);
+    // Those that are opened again and again. A snapshot must not need a quorum.
+    if (!options_.user.empty() && !options.fail_fast &&
+        (method == kWatchMethod || method == kLeaseKeepAliveMethod)) {
+      RETURN_IF_ERROR(RenewTokenForStream());
+    }
     ASSIGN_OR_RETURN(const Connection* connection, connections_->Pick(deadline));
     return StartStreamWhenConnected(connection->dialer, options.fail_fast, method,
                                     NewContext(*connection, deadline, options));
@@ -122,6 +128,14 @@ class GrpcClient final : public Client {
     absl::Status status;
     const Connection* connection = nullptr;
   };
+
+  // A stream cannot be repeated as a call is, and a restart or its age may have ended the token.
+  // Nobody can cancel this, so it does not wait long. Unavailable: worth another try.
+  absl::Status RenewTokenForStream() {
+    const absl::Status status = Authenticate(options_.dial_timeout);
+    if (base::Message(status) == kAuthIsOff) return absl::OkStatus();
+    return absl::IsDeadlineExceeded(status) ? absl::UnavailableError(status.message()) : status;
+  }
 
   std::unique_ptr<grpc::ClientContext> NewContext(const Connection& connection, Deadline deadline,
                                                   const CallOptions& options) {
@@ -236,7 +250,7 @@ absl::StatusOr<std::unique_ptr<Client>> Client::Open(Options options) {
   auto client = std::make_unique<GrpcClient>(std::move(options), std::move(connections));
   if (has_user) {
     const absl::Status status = client->Authenticate(dial_timeout);
-    if (base::Message(status) == "etcdserver: authentication is not enabled") {
+    if (base::Message(status) == kAuthIsOff) {
       if (on_auth_not_enabled) on_auth_not_enabled();
     } else if (!status.ok()) {
       return status;

@@ -45,11 +45,16 @@ class StreamWatcher final : public Watcher {
                           base::Duration timeout) override {
     const auto deadline = std::chrono::steady_clock::now() + timeout;
     for (;;) {
-      RETURN_IF_ERROR(OpenIfNeeded());
+      const absl::Status opened = OpenIfNeeded();
+      if (!absl::IsUnavailable(opened)) RETURN_IF_ERROR(opened);
       base::Duration remaining{};
       if (timeout.count() > 0) {
         remaining = deadline - std::chrono::steady_clock::now();
         if (remaining.count() <= 0) return absl::DeadlineExceededError("no response in time");
+      }
+      if (!opened.ok()) {
+        std::this_thread::sleep_for(kResumePause);
+        continue;
       }
       // Only this thread replaces stream_, so it may be read without the lock.
       switch (stream_->Read(response, remaining)) {

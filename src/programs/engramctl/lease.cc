@@ -218,16 +218,20 @@ void PrintKeepAlive(const Session& session, const pb::LeaseKeepAliveResponse& re
 int KeepAlive(const Session& session, int64_t id, bool once) {
   std::unique_ptr<client::Stream> stream;
   for (;;) {
-    if (stream == nullptr) {
+    const bool is_new = stream == nullptr;
+    absl::Status status;
+    if (is_new) {
       auto opened = session.client->OpenStream(client::kLeaseKeepAliveMethod, {});
-      if (!opened.ok()) return FailCall(opened.status(), kExitBadConnection);
-      stream = *std::move(opened);
+      status = opened.status();
+      if (opened.ok()) stream = *std::move(opened);
     }
     pb::LeaseKeepAliveResponse response;
-    const absl::Status status = client::KeepLeaseAliveOnce(
-        *stream, id, once ? base::Duration{} : kKeepAliveAnswerMax, &response);
+    if (status.ok())
+      status = client::KeepLeaseAliveOnce(*stream, id,
+                                          once ? base::Duration{} : kKeepAliveAnswerMax, &response);
     if (!status.ok()) {
-      const bool transient = status.code() == absl::StatusCode::kUnavailable ||
+      // The token of an older stream may have expired.
+      const bool transient = !is_new || status.code() == absl::StatusCode::kUnavailable ||
                              status.code() == absl::StatusCode::kDeadlineExceeded;
       if (once || !transient) return FailCall(status, kExitBadConnection);
       stream.reset();
