@@ -20,6 +20,8 @@ namespace {
 constexpr int64_t kPageKeys = 1000;
 constexpr size_t kOpOverheadBytes = 8;
 constexpr base::Duration kCompactionToldWithin = std::chrono::minutes(1);
+constexpr std::string_view kLostTrack =
+    "the source was restored or replaced, or has compacted changes that were not mirrored yet";
 constexpr std::string_view kPositionName("\0engram-mirror/", 15);
 
 bool IsPositionKey(std::string_view key) {
@@ -119,29 +121,25 @@ absl::Status Mirror::Run(const std::function<void(std::string_view)>& warn) {
   } else {
     RETURN_IF_ERROR(read);
   }
-  // As with etcdctl, a start brings back what the destination has lost, and a reconnection does
-  // not.
-  for (bool starts = true;; starts = false) {
-    RETURN_IF_ERROR(Align(/*always_copies=*/starts));
-    RETURN_IF_ERROR(Follow());
-  }
-}
-
-absl::Status Mirror::Align(bool always_copies) {
-  ASSIGN_OR_RETURN(const int64_t continues_at, FindContinuation());
+  ASSIGN_OR_RETURN(int64_t continues_at, FindContinuation());
   ASSIGN_OR_RETURN(const int64_t newest, SourceRevision());
-  const int64_t revision = continues_at > 0 ? continues_at : newest;
-  if (continues_at == 0 || always_copies) {
-    ASSIGN_OR_RETURN(const size_t others, Copy(revision));
-    if (continues_at == 0 && position_.revision > 0) {
-      warn_(fmt::format(
-          "the source was restored or replaced, or has compacted changes that were not mirrored "
-          "yet. The mirror has copied it again and deleted nothing. Keys of the destination that "
-          "the source lacks: {}",
-          others));
-    }
+  const bool lost_track = continues_at == 0 && position_.revision > 0;
+  if (continues_at == 0) continues_at = newest;
+  ASSIGN_OR_RETURN(const size_t others, Copy(continues_at));
+  if (lost_track) {
+    warn_(
+        fmt::format("{}. The mirror has copied it again and deleted nothing. Keys of the "
+                    "destination that the source lacks: {}",
+                    kLostTrack, others));
   }
-  return Commit({}, revision);
+  while (continues_at > 0) {
+    RETURN_IF_ERROR(Commit({}, continues_at));
+    RETURN_IF_ERROR(Follow());
+    ASSIGN_OR_RETURN(continues_at, FindContinuation());
+  }
+  // The destination may have taken over meanwhile, so only a person may have it overwritten.
+  return base::MakeStatus(absl::StatusCode::kFailedPrecondition,
+                          "{}: start the mirror again to copy it over the destination", kLostTrack);
 }
 
 absl::StatusOr<int64_t> Mirror::FindContinuation() {
@@ -207,11 +205,11 @@ absl::StatusOr<size_t> Mirror::Copy(int64_t revision) {
 
 absl::Status Mirror::Follow() {
   const KeyRange range = PrefixRange(options_.prefix);
-  const bool can_align = keys_.has_value();
+  const bool can_compare = keys_.has_value();
   bool interrupted = false;
   std::unique_ptr<client::Watcher> watcher;
   watcher = client::Watcher::Create(source_, /*require_leader=*/true, [&](const absl::Status&) {
-    interrupted = can_align;  // the source may come back with another history
+    interrupted = can_compare;  // the source may come back with another history
     if (interrupted) watcher->Stop();
   });
   watcher->Add(
@@ -224,7 +222,7 @@ absl::Status Mirror::Follow() {
     RETURN_IF_ERROR(next);
     if (response.header().cluster_id() != 0) cluster_id_ = response.header().cluster_id();
     if (response.compact_revision() != 0) {
-      if (can_align) return absl::OkStatus();
+      if (can_compare) return absl::OkStatus();
       return absl::OutOfRangeError("etcdserver: mvcc: required revision has been compacted");
     }
     if (response.canceled()) return absl::InternalError(response.cancel_reason());

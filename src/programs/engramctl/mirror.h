@@ -4,7 +4,7 @@
 // destination, written in the same transaction as the changes, so a restart misses none of them.
 // A cluster id does not name a history, since a restore or a new founding may keep it. So the
 // position has a digest of the source's keys, and the mirror goes on only from a revision that
-// has that digest. Otherwise it copies the source again.
+// has that digest. Otherwise a start copies the source again, and a running mirror ends.
 // Position keys of the source are not mirrored.
 #pragma once
 
@@ -72,8 +72,6 @@ class Mirror {
  private:
   absl::Status ReadPosition();
   void WorkWithoutPosition();
-  // Moves the position to a revision from which the source can be followed.
-  absl::Status Align(bool always_copies);
   // The revision at which the source has what was mirrored; 0: there is none.
   absl::StatusOr<int64_t> FindContinuation();
   // The oldest revision of the source, given one that it cannot read; 0: that one is in its future.
@@ -83,7 +81,7 @@ class Mirror {
   // Writes the source's keys as of `revision` unless the destination has their values. Returns how
   // many others the destination has under its prefix, if it permits reading them.
   absl::StatusOr<size_t> Copy(int64_t revision);
-  // OK once the mirror must align itself again.
+  // OK once the mirror must look for its continuation again.
   absl::Status Follow();
   absl::Status Apply(const pb::WatchResponse& response);
   // Applies operations in transactions of at most txn_ops_max and of a size servers take; the last

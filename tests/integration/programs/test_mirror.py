@@ -12,10 +12,10 @@ from test_data_directory import restore, save
 
 
 @contextlib.contextmanager
-def mirroring(source: Node, target: Node, *flags: str) -> Iterator[None]:
+def mirroring(source: Node, target: Node, *flags: str) -> Iterator[subprocess.Popen[bytes]]:
     with subprocess.Popen([f"{BIN}/engramctl", f"--endpoints={source.endpoint}", "make-mirror", *flags, target.endpoint]) as process:
         try:
-            yield
+            yield process
         finally:
             process.kill()
 
@@ -129,8 +129,9 @@ def test_no_write_of_a_restored_source_is_skipped(new_member: Callable[..., Node
     for key in ["lost"] if flags else ["a", "a", "lost"]:
         source.put(key, "undone")
     with contextlib.ExitStack() as running:
-        running.enter_context(mirroring(source, target))
+        first = running.enter_context(mirroring(source, target))
         await_position(source, target)
+        before = pairs(target)
         if mirror == "stopped":
             running.close()
         source.wipe()
@@ -138,8 +139,9 @@ def test_no_write_of_a_restored_source_is_skipped(new_member: Callable[..., Node
         source.start()
         for i in range(7):
             source.put(f"n{i}", "v")
-        if mirror == "stopped":
-            running.enter_context(mirroring(source, target))
+        if mirror == "running":
+            assert (first.wait(timeout=60), pairs(target)) == (1, before)
+        running.enter_context(mirroring(source, target))
         wait_for("the keys", lambda: pairs(target) == pairs(source) | {(b64("lost"), b64("undone"))})
 
 
