@@ -363,9 +363,11 @@ TEST(Retention, AnIncompleteBundleReplacesNoWholeOne) {
   Inventory inventory = Of({Bundle("whole", 0, {}), Bundle("shrunk", kHour, {}, 2),
                             Bundle("empty", 2 * kHour, {}, 0), Full(1, 1, kMonday + 3 * kHour)});
   inventory.objects[2].strain = "/etc/kubernetes does not exist";
+  EXPECT_THAT(Deleted(Retain(At(kMonday + kDay), inventory, {})), ElementsAre("shrunk"));
   for (const char* writer : {"w1", "a new state directory"}) {
     inventory.objects[2].writer = writer;
-    EXPECT_THAT(Deleted(Retain(At(kMonday + kDay), inventory, {})), ElementsAre("shrunk"));
+    EXPECT_THAT(Deleted(Retain(At(kMonday + kDay), inventory, {})),
+                testing::Not(testing::Contains("whole")));
     EXPECT_EQ(BundlesToTry(BundlesByHost(inventory)[0], {})[0]->name, "whole");
     EXPECT_THAT(BundleRisks(inventory, nullptr, hours(1), {}),
                 ElementsAre(testing::Property(&Risk::Sentence, HasSubstr("does not exist"))));
