@@ -4,6 +4,7 @@
 
 #include <algorithm>
 #include <array>
+#include <iterator>
 
 #include "base/bytes.h"
 #include "base/sha256.h"
@@ -16,6 +17,16 @@ constexpr int kBucketBits = 12;
 
 absl::uint128 RowHashOf(const LiveRows::Change& change) {
   return absl::MakeUint128(change.row_high, change.row_low);
+}
+
+// The first row whose key is not below `key`. Hashes are spread evenly, so it lies near the place
+// that `key` suggests; a binary search would miss the cache at each step.
+auto FindPlaceOfRow(std::vector<LiveRows::Change>& bucket, uint64_t key) {
+  const uint64_t fraction = (key << kBucketBits) >> 32;
+  auto at = bucket.begin() + static_cast<ptrdiff_t>((fraction * bucket.size()) >> 32);
+  while (at != bucket.begin() && std::prev(at)->key >= key) --at;
+  while (at != bucket.end() && at->key < key) ++at;
+  return at;
 }
 
 }  // namespace
@@ -32,7 +43,7 @@ LiveRows::Change LiveRows::DeletionOf(std::string_view key) {
 void LiveRows::Apply(const Change& change) {
   if (buckets_.empty()) buckets_.resize(size_t{1} << kBucketBits);
   std::vector<Change>& bucket = buckets_[change.key >> (64 - kBucketBits)];
-  const auto at = std::ranges::lower_bound(bucket, change.key, {}, &Change::key);
+  const auto at = FindPlaceOfRow(bucket, change.key);
   const bool known = at != bucket.end() && at->key == change.key;
   const bool puts = RowHashOf(change) != 0;
   sum_ += RowHashOf(change) - (known ? RowHashOf(*at) : 0);
@@ -45,7 +56,8 @@ void LiveRows::Apply(const Change& change) {
     if (bucket.capacity() > bucket.size() + bucket.size() / 4 + 1) bucket.shrink_to_fit();
   } else if (puts) {
     const auto index = at - bucket.begin();
-    if (bucket.size() == bucket.capacity()) bucket.reserve(bucket.size() + bucket.size() / 8 + 1);
+    // All buckets grow in step, so larger steps also leave more holes in the heap.
+    if (bucket.size() == bucket.capacity()) bucket.reserve(bucket.size() + bucket.size() / 32 + 1);
     bucket.insert(bucket.begin() + index, change);
     ++size_;
   }
