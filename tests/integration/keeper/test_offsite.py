@@ -292,6 +292,13 @@ def test_roll_ups_that_meet_an_outage_do_not_wait_for_the_next_period(new_site, 
     assert_nothing_is_lost(site, traffic)
 
 
+def test_a_reader_does_not_look_for_clusters_among_the_records(new_site, traffic):
+    site = new_site().start()
+    wait_for("a verdict", lambda: any(one.method == "PUT" and "verdicts/" in one.target for one in site.keepers[0].relay.exchanges))
+    site.on_new_machine("windows")
+    assert not [one.target for one in site.relay.exchanges if "max-keys=1&prefix=site/prod=" in one.target]
+
+
 def test_readers_fetch_ahead(new_site, traffic):
     site = new_site().start()
     await_segments(site, 20)

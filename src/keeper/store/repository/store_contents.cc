@@ -30,6 +30,7 @@ absl::StatusOr<std::vector<std::string>> ClustersIn(Environment env, const confi
   ASSIGN_OR_RETURN(const std::vector<std::string> names, folders(""));
   std::vector<std::string> clusters;
   for (const std::string& name : names) {
+    if (name.find('=') != std::string::npos) continue;  // records beside a cluster's folder
     ASSIGN_OR_RETURN(const std::vector<std::string> inside, folders(name + "/"));
     if (std::any_of(inside.begin(), inside.end(), IsTimelineFolder)) clusters.push_back(name);
   }
