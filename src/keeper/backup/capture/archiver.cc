@@ -48,6 +48,8 @@ constexpr base::Duration kEndedLeaseLifeMax = std::chrono::minutes(1);
 constexpr base::Duration kRowsEvery = std::chrono::minutes(10);
 constexpr int kReadFailuresMax = 3;
 constexpr size_t kSaltBytes = 16;
+// At the default level, compression is a quarter of a busy keeper's CPU time.
+constexpr int kSegmentCompressionLevel = 2;
 
 }  // namespace
 
@@ -545,8 +547,10 @@ class Archiver::Session {
 
   absl::Status Store(catalog::Object* object, const std::string& plain) {
     const std::string path = s_.sink.NewPath(object->name);
+    vault::SealOptions seal = options_.seal;
+    seal.compression_level = kSegmentCompressionLevel;
     ASSIGN_OR_RETURN(const vault::Sealed sealed,
-                     SealFile(s_.files, s_.random, path, options_.seal,
+                     SealFile(s_.files, s_.random, path, seal,
                               [&](vault::Sink& sink) { return sink.Write(plain); }));
     SetSealed(sealed, object);
     return s_.sink.Segment(*object, path);
