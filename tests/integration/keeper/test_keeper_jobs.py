@@ -12,7 +12,7 @@ from harness.ssh_hosts import KEEPER, PKI
 from harness.store_relay import StoreRelay
 from rig import KEY
 from test_protect import CHANGES, POD, UNREACHABLE, UNSAFE, USAGE, daemons, grow, new_plane, operator, set_up_of, set_up_with_the_last_release  # noqa: F401
-from test_recover import check_whole, hold, move
+from test_recover import check_whole, move
 
 # ruff: noqa: F811
 
@@ -345,38 +345,26 @@ def test_a_rewrapped_set_up_of_the_last_release_goes_through_a_rotation_a_move_a
 
 
 @pytest.mark.slow
-def test_a_month_of_backups_gets_new_keys_and_none_is_rewritten(new_plane, operator, cleanup, tmp_path):
-    """The month is another keeper's, whose cluster is then restored on the host. The bucket is 100 ms away."""
-    plane = new_plane(("m1",))
-    (host,) = plane.members
-    with Fleet(tmp_path / "month", ["prod"]) as month:
+def test_a_month_of_backups_gets_new_keys_and_none_is_rewritten(operator, cleanup, tmp_path):
+    """The bucket is 100 ms away."""
+    with Fleet(tmp_path, ["prod"]) as month:
         month.generate(days=30, steps=720, changes_per_step=10, snapshots=60)
         month.stop()
-    hold(host)
-    host.sh(f"rm -r {host.data_dir}/member")
-    month.ok("restore", "--to=latest", f"--data-dir={host.path(host.data_dir)}", "--name=m1", f"--initial-cluster=m1={host.peer_url}",
-             f"--initial-advertise-peer-urls={host.peer_url}")
-    host.sh("mv /etc/kubernetes/manifests.stopped/etcd.yaml /etc/kubernetes/manifests")
-    plane.put("/restored")
-
-    store = month.store()
+    keeper, config = (f"--keeper={month.config}", "--yes", "-o", "json"), f"--config={month.config}"
     operator.kit.touch(0o600)
-    operator.kit.write_text(f"# BEGIN ENGRAM RECOVERY KIT\n# cluster: prod\n# store: {store}\n# signer: {month.signer}\n"
+    operator.kit.write_text(f"# BEGIN ENGRAM RECOVERY KIT\n# cluster: prod\n# store: {month.store()}\n# signer: {month.signer}\n"
                             f"{month.recovery.read_text().splitlines()[-1]}\n# END ENGRAM RECOVERY KIT\n")
-    upgraded = json.loads(operator.ok("keys", "upgrade", f"--kit={operator.kit}", f"--keeper={month.config}", "--yes", "-o", "json"))["recovery_kit"]
+    kit = json.loads(operator.ok("keys", "upgrade", f"--kit={operator.kit}", *keeper))["recovery_kit"]
     relay = StoreRelay(int(operator.bucket.url.rpartition(":")[2]))
     cleanup.callback(relay.close)
-    operator.stores[1] = f"--store-option=endpoint={relay.url}"
-    operator.kit = json.loads(operator.ok("store", "move", "s3://backups/fleet", f"--to-option=endpoint={relay.url}", f"--kit={upgraded}",
-                                          f"--keeper={month.config}", "--yes", "-o", "json"))["recovery_kit"]
-    operator.protect(plane, f"--kit={operator.kit}")
+    kit = json.loads(operator.ok("store", "move", "s3://backups/fleet", f"--to-option=endpoint={relay.url}", f"--kit={kit}", *keeper))["recovery_kit"]
+    export = ("export", config, "--at=200", "--prefix=/registry/namespaces/")
+    before, identity, objects = operator.ok(*export), month.identity.read_text(), len(operator.bucket.objects())
 
-    relay.latency, stored, began = 0.1, len(relay.exchanges), time.monotonic()
-    backups = {key for key in operator.bucket.objects() if "/fulls/" in key or "/archive/" in key}
-    operator.ok(*job(operator, plane, "keys", "rotate", "--yes"))
-    requests = relay.exchanges[stored:]
-    print(f"{len(backups)} objects; `keys rotate` took {time.monotonic() - began:.0f} s and {len(requests)} requests")
-    assert not backups & {one.target.removeprefix("/backups/") for one in requests if one.method == "PUT"}
-    relay.latency = 0
-    oldest = json.loads(operator.ok("list", f"--kit={operator.kit}", "-o", "json"))[0]
-    assert host.sh(f"{ON_HOST} export --at {oldest['name']} --prefix /registry/namespaces/")
+    relay.latency, earlier, began = 0.1, len(relay.exchanges), time.monotonic()
+    operator.ok("keys", "rotate", f"--kit={kit}", *keeper)
+    requests, relay.latency = relay.exchanges[earlier:], 0
+    print(f"{objects} objects; `keys rotate` took {time.monotonic() - began:.0f} s and {len(requests)} requests")
+    assert {one.target.split("/")[3] for one in requests if one.method == "PUT"} <= {"prod=setup", "prod=audit"}
+    assert month.identity.read_text() != identity
+    assert before and operator.ok(*export) == before
