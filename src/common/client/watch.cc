@@ -17,6 +17,12 @@ namespace {
 
 constexpr std::chrono::milliseconds kResumePause(50);
 
+// As when auth was enabled after the stream had been opened.
+bool EndsForItsToken(const pb::WatchResponse& response) {
+  return response.cancel_reason().ends_with("etcdserver: user name is empty") ||
+         response.cancel_reason().ends_with("etcdserver: invalid auth token");
+}
+
 class StreamWatcher final : public Watcher {
  public:
   StreamWatcher(Client& client, bool require_leader,
@@ -64,7 +70,12 @@ class StreamWatcher final : public Watcher {
           RETURN_IF_ERROR(AfterEnd());
           break;
         case Stream::ReadResult::kMessage:
-          if (Accept(*response, watch)) return absl::OkStatus();
+          if (EndsForItsToken(*response) && !std::exchange(reopened_for_token_, true)) {
+            const std::lock_guard lock(mutex_);
+            stream_.reset();
+          } else if (Accept(*response, watch)) {
+            return absl::OkStatus();
+          }
           break;
       }
     }
@@ -154,6 +165,7 @@ class StreamWatcher final : public Watcher {
         return true;
       }
       ids_[response.watch_id()] = *watch;
+      reopened_for_token_ = false;
       if (created.spec.start_revision == 0) {
         created.spec.start_revision = response.header().revision() + 1;
       }
@@ -182,6 +194,7 @@ class StreamWatcher final : public Watcher {
   Client& client_;
   const bool require_leader_;
   absl::AnyInvocable<void(const absl::Status&)> interrupted_;
+  bool reopened_for_token_ = false;  // and no watch was created since; of Next()'s thread
   std::mutex mutex_;  // guards all below; stream_ is replaced by Next()'s thread alone
   bool stopped_ = false;
   bool progress_wanted_ = false;  // a request that was not sent yet

@@ -100,7 +100,14 @@ absl::Status Contender::Acquire(std::string_view name, std::string_view value) {
       entered.responses(0).response_range().kvs_size() > 0) {
     revision_ = entered.responses(0).response_range().kvs(0).create_revision();
   }
-  return WaitForOlder(prefix);
+  RETURN_IF_ERROR(WaitForOlder(prefix));
+
+  // The others do not wait for a key that was deleted meanwhile.
+  pb::RangeRequest own;
+  own.set_key(key_);
+  ASSIGN_OR_RETURN(const pb::RangeResponse found, client_.Call(client::kRange, own));
+  if (found.kvs_size() > 0 && found.kvs(0).create_revision() == revision_) return absl::OkStatus();
+  return absl::CancelledError("mutex: session is expired");
 }
 
 // Waits until no key of the queue is older than the own one.
