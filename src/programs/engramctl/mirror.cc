@@ -121,17 +121,11 @@ absl::Status Mirror::Run(const std::function<void(std::string_view)>& warn) {
   } else {
     RETURN_IF_ERROR(read);
   }
-  ASSIGN_OR_RETURN(int64_t continues_at, FindContinuation());
-  ASSIGN_OR_RETURN(const int64_t newest, SourceRevision());
-  const bool lost_track = continues_at == 0 && position_.revision > 0;
-  if (continues_at == 0) continues_at = newest;
-  ASSIGN_OR_RETURN(const size_t others, Copy(continues_at));
-  if (lost_track) {
-    warn_(
-        fmt::format("{}. The mirror has copied it again and deleted nothing. Keys of the "
-                    "destination that the source lacks: {}",
-                    kLostTrack, others));
-  }
+  ASSIGN_OR_RETURN(const int64_t continued, FindContinuation());
+  if (continued == 0 && position_.revision > 0)
+    warn_(fmt::format("{}, so the mirror copies it again and deletes nothing", kLostTrack));
+  ASSIGN_OR_RETURN(int64_t continues_at, SourceRevision());
+  RETURN_IF_ERROR(Copy(continues_at, continued > 0 ? std::move(*keys_) : KeysDigest()));
   while (continues_at > 0) {
     RETURN_IF_ERROR(Commit({}, continues_at));
     RETURN_IF_ERROR(Follow());
@@ -180,7 +174,7 @@ absl::StatusOr<int64_t> Mirror::SourceRevision() {
   return response.header().revision();
 }
 
-absl::StatusOr<size_t> Mirror::Copy(int64_t revision) {
+absl::Status Mirror::Copy(int64_t revision, KeysDigest mirrored) {
   std::unordered_map<std::string, base::Digest> held;
   const auto read = Scan(destination_, options_.destination_prefix, 0, [&](const auto& kv) {
     held[kv.key()] = base::Sha256(kv.value());
@@ -192,6 +186,7 @@ absl::StatusOr<size_t> Mirror::Copy(int64_t revision) {
   std::vector<pb::RequestOp> ops;
   RETURN_IF_ERROR(Scan(source_, options_.prefix, revision, [&](const mvccpb::KeyValue& kv) {
     keys_->Put(kv);
+    mirrored.Delete(kv.key());
     const auto there = held.extract(DestinationKey(kv.key()));
     if (!there.empty() && there.mapped() == base::Sha256(kv.value())) return absl::OkStatus();
     pb::PutRequest& put = *ops.emplace_back().mutable_request_put();
@@ -199,8 +194,15 @@ absl::StatusOr<size_t> Mirror::Copy(int64_t revision) {
     put.set_value(kv.value());
     return ops.size() < options_.txn_ops_max ? absl::OkStatus() : Commit(std::exchange(ops, {}), 0);
   }));
-  RETURN_IF_ERROR(Commit(std::move(ops), 0));
-  return held.size();
+  for (const auto& [deleted, hash] : mirrored.hashes()) {
+    held.erase(DestinationKey(deleted));
+    ops.emplace_back().mutable_request_delete_range()->set_key(DestinationKey(deleted));
+  }
+  if (!held.empty()) {
+    warn_(fmt::format("the mirror keeps the keys of the destination that the source lacks: {}",
+                      held.size()));
+  }
+  return Commit(std::move(ops), 0);
 }
 
 absl::Status Mirror::Follow() {

@@ -1,7 +1,7 @@
 // Copies a prefix of one cluster into another and follows its changes. Main thread only.
 //
-// It deletes a key only when the source reports its deletion. Its position is a key of the
-// destination, written in the same transaction as the changes, so a restart misses none of them.
+// It deletes a key only where the source's own history shows a deletion. Its position is a key of
+// the destination, written in the same transaction as the changes, so a restart misses no deletion.
 // A cluster id does not name a history, since a restore or a new founding may keep it. So the
 // position has a digest of the source's keys, and the mirror goes on only from a revision that
 // has that digest. Otherwise a start copies the source again, and a running mirror ends.
@@ -52,6 +52,7 @@ class KeysDigest {
   void Put(const mvccpb::KeyValue& kv);
   void Delete(const std::string& key);
   uint64_t value() const { return sum_; }
+  const std::unordered_map<std::string, uint64_t>& hashes() const { return hashes_; }
 
  private:
   std::unordered_map<std::string, uint64_t> hashes_;
@@ -78,9 +79,9 @@ class Mirror {
   absl::StatusOr<int64_t> CompactionAfter(int64_t revision);
   // Also learns the source's cluster id.
   absl::StatusOr<int64_t> SourceRevision();
-  // Writes the source's keys as of `revision` unless the destination has their values. Returns how
-  // many others the destination has under its prefix, if it permits reading them.
-  absl::StatusOr<size_t> Copy(int64_t revision);
+  // Writes the source's keys as of `revision` unless the destination has their values, and deletes
+  // those that the source had earlier in the same history, in `mirrored`, and lacks now.
+  absl::Status Copy(int64_t revision, KeysDigest mirrored);
   // OK once the mirror must look for its continuation again.
   absl::Status Follow();
   absl::Status Apply(const pb::WatchResponse& response);

@@ -1,4 +1,4 @@
-"""`engramctl make-mirror` copies every key, and deletes only what the source reports as deleted."""
+"""`engramctl make-mirror` copies every key, and deletes only what the source has deleted."""
 import base64
 import contextlib
 import subprocess
@@ -66,7 +66,7 @@ def test_a_compaction_of_other_keys_hides_no_delete(new_member: Callable[..., No
     with mirroring(source, target, "--prefix=k"):
         await_position(source, target, "k")
     assert keys(target) == ["k2"]
-    assert "deleted nothing" not in capfd.readouterr().err
+    assert "the mirror" not in capfd.readouterr().err
 
 
 def test_mirrors_into_one_prefix_miss_no_delete(new_member: Callable[..., Node]) -> None:
@@ -78,6 +78,21 @@ def test_mirrors_into_one_prefix_miss_no_delete(new_member: Callable[..., Node])
             with mirroring(source, target, f"--prefix={prefix}", "--dest-prefix=d/"):
                 await_position(source, target, prefix)
         assert keys(target) == ([] if deletes else ["d/0", "d/1", "d/2"])
+
+
+def test_a_start_writes_no_older_value(new_member: Callable[..., Node]) -> None:
+    source, target = new_member(), new_member()
+    for key in ("changed", "deleted"):
+        source.put(key, "old")
+    with mirroring(source, target):
+        await_position(source, target)
+    for node in (source, target):  # as after a failback
+        node.put("changed", "new")
+        delete(node, "deleted")
+    before = target.get("a", "z")["kvs"]
+    with mirroring(source, target):
+        await_position(source, target)
+    assert target.get("a", "z")["kvs"] == before
 
 
 def test_a_position_of_release_0_3_is_continued(new_member: Callable[..., Node]) -> None:
