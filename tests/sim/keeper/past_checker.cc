@@ -122,7 +122,7 @@ PastChecker::Stored PastChecker::StoredOn(const catalog::Timeline& timeline, Dis
     for (int64_t r = segment->first_revision - 1; r <= segment->last_revision; ++r) {
       if (segment->state_before != 0 || inventory.Witnessed(segment->run, r) != 0 ||
           (r == segment->last_revision && segment->state != 0)) {
-        record(history, r);
+        stored.archived.insert(record(history, r));
       }
       if (r < segment->last_revision) steps.emplace(StateOf(history, r), StateOf(history, r + 1));
     }
@@ -189,12 +189,34 @@ void PastChecker::Expect(const Answer& answer, const State& wanted, const std::s
   }
 }
 
-// Whether a snapshot of a dispute has another state of that revision, so that a person may be asked.
+// Whether a snapshot of a dispute has another state of that revision, so that a person may be
+// asked.
 bool PastChecker::IsDisputed(const State& state) {
   return std::ranges::any_of(stored_, [&](const auto& stored) {
     const Stored all = StoredOn(stored.first, Disputed::kCounted);
     return std::ranges::any_of(WithRevision(all.recorded, state.first),
                                [&](const State& other) { return other != state; });
+  });
+}
+
+// Whether histories with these two states have the same one at a later revision that is stored.
+bool PastChecker::MeetAgain(const Stored& stored, const State& one, const State& other) {
+  return std::ranges::any_of(stored.recorded, [&](const State& later) {
+    const auto leads_there = [&](const State& state) {
+      return std::ranges::any_of(histories, [&](const History& history) {
+        return Has(history, state) && Has(history, later);
+      });
+    };
+    return later.first > one.first && leads_there(one) && leads_there(other);
+  });
+}
+
+// No record shows that two histories had parted, if they meet again and one is only in snapshots.
+bool PastChecker::HasOtherToOffer(const Stored& stored, const std::vector<State>& states,
+                                  const State& given) {
+  return std::ranges::any_of(states, [&](const State& other) {
+    return other != given && (stored.archived.contains(other) || !stored.recorded.contains(given) ||
+                              !MeetAgain(stored, given, other));
   });
 }
 
@@ -212,7 +234,9 @@ void PastChecker::AskRevision(const catalog::Timeline& timeline, int64_t revisio
   if (recorded.size() < 2) return;
 
   ++probes["revisions that two histories have"];
-  if (answer.state.ok()) Fail(15, question + " has two states, and one is given without asking");
+  if (answer.state.ok() && HasOtherToOffer(stored, recorded, *answer.state))
+    Fail(15, question + " has two states, and one is given without asking");
+  if (answer.state.ok()) return;
   for (const State& state : WithRevision(stored.restorable, revision)) {
     Expect(Read(revision, timeline, DigestOf(revision, states_[state.second])), state,
            "the chosen state of " + question);
@@ -232,19 +256,20 @@ void PastChecker::AskEveryTimeline(int64_t revision) {
       (answer.state.ok() || !IsDisputed(*recorded.begin()))) {
     Expect(answer, *recorded.begin(), question);
   }
-  if (answer.state.ok() && restorable.size() > 1 &&
-      catalog::IsUnaccepted(backups_->inventory(), current))
+  if (!answer.state.ok() || !catalog::IsUnaccepted(backups_->inventory(), current)) return;
+  const auto has_other = [&](const auto& one) {
+    return HasOtherToOffer(one.second, WithRevision(one.second.restorable, revision),
+                           *answer.state);
+  };
+  if (restorable.size() > 1 && std::ranges::any_of(stored_, has_other))
     Fail(15, question + " has two states, and one is given before anybody has chosen");
 }
 
 // Once a keeper has backed up other writes of the real cluster beside it, on another timeline.
 void PastChecker::ExpectNoClone(const Answer& latest) {
-  const auto has = [&](const History& history, const State& state) {
-    return history.revisions().contains(state.first) && StateOf(history, state.first) == state;
-  };
   const auto had = [&](bool clone, const State& state) {
     return std::ranges::any_of(histories, [&](const History& history) {
-      return history.writer.empty() != clone && has(history, state);
+      return history.writer.empty() != clone && Has(history, state);
     });
   };
   const catalog::Inventory& inventory = backups_->inventory();
@@ -270,22 +295,33 @@ void PastChecker::AskLatest() {
       return other.second.first > end.first && StateOf(*other.first, end.first) == end;
     });
   };
-  const bool forked = std::ranges::any_of(stored.ends, [&](const auto& end) {
-    return WithRevision(stored.recorded, end.second.first).size() > 1 && !goes_on(end.second);
-  });
+  // When the first history began that has a state.
+  const auto began = [&](const State& state) {
+    catalog::Time first = catalog::Time::max();
+    for (const auto& [history, end] : stored.ends) {
+      if (Has(*history, state)) first = std::min(first, history->began);
+    }
+    return first;
+  };
+  std::optional<catalog::Time> forked;  // the last time
+  for (const auto& [history, end] : stored.ends) {
+    const std::vector<State> states = WithRevision(stored.recorded, end.first);
+    if (states.size() < 2 || goes_on(end)) continue;
+    for (const State& state : states) forked = std::max(forked, std::optional(began(state)));
+  }
   const Answer answer = Read(catalog::Latest{}, std::nullopt);
   ExpectNoClone(answer);
+  if (!forked.has_value()) return;
   // A revert that the voters could not confirm is reported as a dispute, which a person accepts.
   // That does not speak for a history that began after members had agreed again.
-  catalog::Time last_began{0}, agreed{0};
-  for (const auto& [history, end] : stored.ends) last_began = std::max(last_began, history->began);
+  catalog::Time agreed{0};
   for (const catalog::Object* o : catalog::PartsOf(backups_->inventory(), current).fulls) {
-    if (o->Proven() && o->last_seen.to < last_began) agreed = std::max(agreed, o->last_seen.to);
+    if (o->Proven() && o->last_seen.to < *forked) agreed = std::max(agreed, o->last_seen.to);
   }
   const bool accepted = std::ranges::any_of(backups_->inventory().objects, [&](const auto& o) {
     return o.timeline == current && catalog::IsDistrusted(o) && o.last_seen.to >= agreed;
   });
-  if (!forked || accepted) return;
+  if (accepted) return;
   ++probes["current timelines with two histories"];
   if (answer.state.ok()) Fail(15, "`latest` gives one of two histories without asking");
 }
@@ -307,10 +343,36 @@ const catalog::Object* PastChecker::WatcherAt(const History& history, catalog::T
   return nullptr;
 }
 
+// Whether another history has recorded the watcher's very states on the other side of `time`. By
+// the digests that is one history, with a wrong clock or a clone.
+bool PastChecker::IsDatedTwice(const catalog::Object& watcher, int64_t revision,
+                               catalog::Time time) {
+  const History& history = SenderOf(watcher);
+  return std::ranges::any_of(backups_->inventory().objects, [&](const catalog::Object& o) {
+    const bool full = o.kind == catalog::Kind::kFull;
+    if ((!full && o.kind != catalog::Kind::kSegment) || &SenderOf(o) == &history) return false;
+    if (o.last_seen.to <= time)
+      return o.last_revision > revision && Has(history, StateOf(SenderOf(o), revision));
+    return o.timeline == watcher.timeline &&
+           (full ? o.last_revision < revision : o.first_revision <= revision) &&
+           Has(history, StateOf(SenderOf(o), std::min(o.last_revision, revision)));
+  });
+}
+
+// As if its cluster had run beside that of `own`, unwatched.
+bool PastChecker::AnotherTimelineGoesOn(const catalog::Timeline& own, catalog::Time time) const {
+  return std::ranges::any_of(stored_, [&](const auto& other) {
+    const catalog::Timetable times(backups_->inventory(), other.first);
+    return other.first != own && times.begin().value_or(time) < time &&
+           time < times.end().value_or(time);
+  });
+}
+
 void PastChecker::AskTime(catalog::Time time) {
   const std::string question = "the time " + catalog::TimeText(time);
   std::vector<State> then;  // of each cluster that ran
   std::optional<State> watched;
+  bool clock_in_doubt = false, seems_a_clone = false;
   for (const History& history : histories) {
     if (time < history.began || history.ended <= time) continue;
     const auto newest =
@@ -318,11 +380,20 @@ void PastChecker::AskTime(catalog::Time time) {
                      [&](const auto& revision) { return WallOf(revision.second) <= time; });
     then.push_back(StateOf(history, newest->first));
     const catalog::Object* watcher = WatcherAt(history, time);
-    if (watcher != nullptr && stored_.at(watcher->timeline).restorable.contains(then.back()))
+    if (watcher != nullptr && stored_.at(watcher->timeline).restorable.contains(then.back())) {
       watched = then.back();
+      clock_in_doubt = IsDatedTwice(*watcher, newest->first, time);
+      seems_a_clone = AnotherTimelineGoesOn(watcher->timeline, time);
+    }
   }
   const Answer answer = Read(time, std::nullopt);
-  if (watched.has_value() && then.size() == 1) {
+  if (seems_a_clone && !answer.state.ok()) {
+    const std::string choice =
+        catalog::RevisionText(watched->first, DigestOf(watched->first, states_[watched->second]));
+    if (base::Message(answer.state.status()).find(choice) != std::string::npos) return;
+  }
+  if (watched.has_value() && then.size() == 1 &&
+      !(answer.state.ok() && answer.uncertain && clock_in_doubt)) {
     ++probes["times that a run has watched"];
     return Expect(answer, *watched, question);
   }

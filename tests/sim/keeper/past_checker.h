@@ -51,6 +51,7 @@ class PastChecker {
   using State = std::pair<int64_t, size_t>;  // a revision, and the index of its keys in states_
   struct Stored {
     std::set<State> recorded;    // with a digest
+    std::set<State> archived;    // of those, what segments record
     std::set<State> restorable;  // of those, what a snapshot and segments lead to
     std::map<const History*, State> ends;
   };
@@ -68,6 +69,11 @@ class PastChecker {
   State StateOf(const History& history, int64_t revision) {
     return StateOf(revision, history.revisions().at(revision).keys);
   }
+  bool Has(const History& history, const State& state) {
+    return history.revisions().contains(state.first) && StateOf(history, state.first) == state;
+  }
+  bool MeetAgain(const Stored& stored, const State& one, const State& other);
+  bool HasOtherToOffer(const Stored& stored, const std::vector<State>& states, const State& given);
   catalog::Time WallOf(const Era::Revision& revision) const;
   bool WasReal(const State& state, catalog::Time by);
 
@@ -79,6 +85,8 @@ class PastChecker {
   void ExpectNoClone(const Answer& latest);
   void AskTime(catalog::Time time);
   const catalog::Object* WatcherAt(const History& history, catalog::Time time) const;
+  bool IsDatedTwice(const catalog::Object& watcher, int64_t revision, catalog::Time time);
+  bool AnotherTimelineGoesOn(const catalog::Timeline& own, catalog::Time time) const;
   void ExpectNothingLost();
   void Expect(const Answer& answer, const State& wanted, const std::string& question);
   void Fail(int guarantee, std::string text);

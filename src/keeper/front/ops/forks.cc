@@ -43,7 +43,10 @@ std::vector<const catalog::Recording*> ObserversAt(const std::vector<catalog::Re
   const catalog::Recording* last = nullptr;
   for (const catalog::Recording& one : all) {
     if (one.WasWatching(time)) observers.push_back(&one);
-    if (one.BeganAt() <= time && (last == nullptr || last->EndedAt() <= one.EndedAt())) last = &one;
+    if (one.BeganAt() > time) continue;
+    if (last == nullptr ||
+        std::pair(last->EndedAt(), last->last) <= std::pair(one.EndedAt(), one.last))
+      last = &one;
   }
   const bool has_digests = last != nullptr && (last->front().run != 0 || last->front().state != 0);
   if (observers.empty() && has_digests) observers.push_back(last);
@@ -68,6 +71,16 @@ bool EndsHistory(const catalog::Inventory& inventory, const catalog::Histories& 
          });
 }
 
+bool IsOfDispute(const catalog::Object& snapshot) {
+  return catalog::IsDisputed(snapshot) || catalog::IsDistrusted(snapshot);
+}
+
+// A run's digests begin with the revision that it has read, which may lie within a segment.
+bool MayLackDigest(const catalog::Object& segment, int64_t revision) {
+  return catalog::AwaitsProof(segment) ||
+         (segment.run != 0 && segment.state_before == 0 && revision < segment.last_revision);
+}
+
 // The first one of each digest.
 std::vector<ExactPoint> DistinctStates(const std::vector<ExactPoint>& points) {
   std::vector<ExactPoint> distinct;
@@ -81,7 +94,7 @@ std::vector<ExactPoint> DistinctStates(const std::vector<ExactPoint>& points) {
 }  // namespace
 
 bool EndsUnproven(const catalog::RestorePoint& plan) {
-  return !plan.segments.empty() && catalog::AwaitsProof(*plan.segments.back().segment);
+  return !plan.segments.empty() && MayLackDigest(*plan.segments.back().segment, plan.revision);
 }
 
 std::vector<catalog::Timeline> TimelinesBeside(const catalog::Inventory& inventory) {
@@ -235,8 +248,7 @@ absl::StatusOr<ExactPoint> Forks::OfRevision(const catalog::RestorePoint& point,
   for (const catalog::RestorePoint& plan : plans) {
     std::vector<ExactPoint> recorded = DistinctStates(Recorded(plan.timeline, plan.revision));
     const bool needs_digest = plans.size() > 1 || chosen != 0 || EndsUnproven(plan);
-    const bool disputed = plan.segments.empty() &&
-                          (catalog::IsDisputed(*plan.base) || catalog::IsDistrusted(*plan.base));
+    const bool disputed = plan.segments.empty() && IsOfDispute(*plan.base);
     if (recorded.empty() && (needs_digest || disputed)) {
       recorded = DistinctStates(
           {WithProof({plan.timeline, plan.revision, {}, plan.revision}, /*run=*/nullptr)});
@@ -316,8 +328,9 @@ absl::StatusOr<ExactPoint> Forks::SeenByAll(const std::vector<const Recording*>&
   for (const ExactPoint& one : seen) {
     const auto precedes = [&](const ExactPoint& ahead) {
       const uint64_t then = reader_.At(*ahead.by, one.revision);
-      if (then == 0 || one.expected.state == 0) return ahead.timeline == one.timeline;
-      return then == one.expected.state;
+      if (then != 0 && one.expected.state != 0) return then == one.expected.state;
+      // Keepers that could not see each other may have given one history two timelines.
+      return ahead.timeline == one.timeline || Has(ahead.timeline, one) || Has(one.timeline, ahead);
     };
     if (std::ranges::none_of(choices, precedes)) choices.push_back(one);
   }
@@ -325,8 +338,10 @@ absl::StatusOr<ExactPoint> Forks::SeenByAll(const std::vector<const Recording*>&
 
   ExactPoint exact = choices.front();
   const auto head = inventory_.watched.find(exact.timeline);
+  // A log head does not say of which history its revision is.
   const bool idle = head != inventory_.watched.end() && head->second.first == exact.revision &&
-                    time <= head->second.second;
+                    time <= head->second.second &&
+                    DistinctStates(Recorded(exact.timeline, exact.revision)).size() < 2;
   if (!exact.by->WasWatching(time) && !idle) {
     exact.possibly =
         std::max(exact.possibly, catalog::Timetable(inventory_, exact.timeline).PossiblyAt(time));
@@ -380,9 +395,27 @@ absl::StatusOr<ExactPoint> Forks::OfTime(catalog::Time time,
       EndsHistory(inventory_, reader_.Compared(timeline), *observers.front(), time)) {
     return SeenByAll(observers, time);
   }
-  RETURN_IF_ERROR(planned.status());
+  // A run that went on beyond that time knows it, even if a gap follows.
+  if (watched && !planned.ok()) {
+    const auto times = catalog::Timetable::AsOf(inventory_, timeline, time);
+    if (time > times.end().value_or(time)) {
+      context_.messages.Warn(
+          "a clock or the cluster was set back since: this is the state when a keeper's clock "
+          "showed that time");
+      return SeenByAll(observers, time);
+    }
+    if (!times.ShownTwice(time) && times.clocks_differ_by() == catalog::Time(0))
+      return SeenByAll(observers, time);
+  }
 
   // Two histories that have met again are no fork.
+  if (watched &&
+      (!planned.ok() || planned->shown_twice || planned->clocks_differ_by > catalog::Time(0))) {
+    const absl::StatusOr<ExactPoint> seen = SeenBy(*observers.front(), time);
+    if (seen.ok() && DistinctStates(Recorded(timeline, seen->revision)).size() > 1)
+      return SeenByAll(observers, time);
+  }
+  RETURN_IF_ERROR(planned.status());
   const std::vector<ExactPoint> recorded = Recorded(timeline, planned->revision);
   const std::vector<ExactPoint> choices = DistinctStates(recorded);
   if (choices.size() > 1 && !observers.empty()) return SeenByAll(observers, time);
@@ -395,10 +428,44 @@ absl::StatusOr<ExactPoint> Forks::OfTime(catalog::Time time,
   for (const ExactPoint& one : recorded) {
     const catalog::Object& object = one.by->ObjectOf(exact.revision);
     if (BeganAt(object) > time) continue;
-    if (!catalog::AwaitsProof(object)) return exact;
+    const bool proves_it = one.expected.state != 0 && !catalog::AwaitsProof(object);
+    if (proves_it || !MayLackDigest(object, exact.revision)) return exact;
     if (exact.revision > one.by->first) unproven = one.by;
   }
-  return unproven != nullptr ? WithProof(exact, unproven) : exact;
+  if (unproven != nullptr) return WithProof(exact, unproven);
+  return AsSeenThen(exact, time);
+}
+
+// Where only backups that are gone or disputed had seen the revision by `time`, later ones serve if
+// they pass through a state in which one of those ends.
+absl::StatusOr<ExactPoint> Forks::AsSeenThen(ExactPoint exact, catalog::Time time) {
+  bool has_digests = false;
+  for (const catalog::Object& gone : inventory_.objects) {
+    const bool saw_it = gone.kind == catalog::Kind::kFull
+                            ? gone.last_revision == exact.revision
+                            : gone.kind == catalog::Kind::kSegment &&
+                                  gone.first_revision <= exact.revision &&
+                                  exact.revision <= gone.last_revision;
+    if (gone.timeline != exact.timeline || !saw_it || BeganAt(gone) > time) continue;
+    has_digests = has_digests || gone.run != 0 || gone.state != 0;
+    if (gone.state == 0) continue;
+    if (gone.last_revision == exact.revision) {
+      const ExactPoint later = IsOfDispute(gone) ? WithProof(exact, /*run=*/nullptr) : ExactPoint();
+      exact.expected.state = gone.state;
+      if (!StatesDiffer(later.expected.state, gone.state)) return exact;
+      return Choose(fmt::format("have revision {}", exact.revision), {exact, later});
+    }
+    for (const Recording& one : RecordingsOf(exact.timeline)) {
+      if (!one.Holds(exact.revision) || reader_.At(one, gone.last_revision) != gone.state) continue;
+      exact.expected.state = reader_.At(one, exact.revision);
+      if (exact.expected.state != 0) return exact;
+    }
+  }
+  if (!has_digests) return exact;
+  return Failure(kGap,
+                 fmt::format("the backups of that time are gone, and nothing shows that later "
+                             "ones are of the same history; they have a revision {}",
+                             exact.revision));
 }
 
 absl::StatusOr<ExactPoint> Forks::OfLatest(const catalog::RestorePoint& newest) {
@@ -436,6 +503,7 @@ std::optional<ExactPoint> Forks::LastStateOf(const catalog::Timeline& timeline) 
 }
 
 bool Forks::Has(const catalog::Timeline& timeline, const ExactPoint& state) {
+  if (state.expected.state == 0) return false;
   std::vector<ExactPoint> recorded = DistinctStates(Recorded(timeline, state.revision));
   if (recorded.empty()) recorded = {WithProof({timeline, state.revision}, /*run=*/nullptr)};
   return std::ranges::any_of(

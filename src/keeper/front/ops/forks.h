@@ -28,7 +28,7 @@ struct ExactPoint {
   catalog::Seen seen;                      // for a time that `by` has resolved
 };
 
-// Whether no digest is recorded with the last segment of a plan.
+// Whether the last segment of a plan may have no digest of its revision.
 bool EndsUnproven(const catalog::RestorePoint& plan);
 
 // The earlier timelines that were still written after the current one had begun, by a cluster with
@@ -76,6 +76,7 @@ class Forks {
   absl::StatusOr<uint64_t> StateByBuilding(const catalog::RestorePoint& point);
   std::optional<ExactPoint> LastStateOf(const catalog::Timeline& timeline);
   bool Has(const catalog::Timeline& timeline, const ExactPoint& state);
+  absl::StatusOr<ExactPoint> AsSeenThen(ExactPoint exact, catalog::Time time);
   ExactPoint WithProof(ExactPoint exact, const Recording* run);
   absl::StatusOr<ExactPoint> SeenBy(const Recording& recording, catalog::Time time);
   absl::StatusOr<ExactPoint> SeenByAll(const std::vector<const Recording*>& observers,
