@@ -8,6 +8,7 @@
 #include <vector>
 
 #include "agent/open_alarm.h"
+#include "capture/cluster.h"
 #include "catalog/breaks.h"
 #include "catalog/schedule.h"
 
@@ -338,9 +339,16 @@ void ActiveTimeline::RequestSnapshot(std::string why) {
 void ActiveTimeline::OnRights(uint64_t rights) {
   const base::MutexLock lock(mutex_);
   rights_seen_at_ = clock_.Monotonic();
-  if (state_.last_full.has_value() && rights > std::max(rights_, state_.last_full->rights)) {
+  if (const std::optional<catalog::Object>& last = state_.last_full; last && rights != rights_) {
+    // The number only counts changes, so after a revert it may stand for others.
+    const bool unwatched = rights_ == 0 && rights > capture::RightsOf(0, false) &&
+                           NewestAt(*last) < clock_.Wall() - (rights_seen_at_ - entered_at_);
+    if (rights != last->rights) {
+      triggers_.Want("users or roles changed");
+    } else if (unwatched) {
+      triggers_.Want("users or roles may have changed while the keeper was down");
+    }
     rights_ = rights;
-    triggers_.Want("users or roles changed");
   }
   if (std::exchange(watched_.rights, rights) != rights) {
     watched_.rights_since = clock_.Wall();

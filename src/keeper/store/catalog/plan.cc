@@ -126,7 +126,9 @@ uint64_t RightsAt(const View& view, const RestorePoint& point) {
     }
   };
   for (const Object& o : view.inventory.objects) {
-    if (o.kind == Kind::kFull && o.timeline == view.timeline)
+    // An earlier snapshot has a higher number only if the cluster was reverted since.
+    const bool earlier = o.writer == point.base->writer && SeenOf(o).to < SeenOf(*point.base).from;
+    if (o.kind == Kind::kFull && o.timeline == view.timeline && !earlier)
       consider({o.last_revision, o.rights, SeenOf(o).from});
   }
   const auto head = view.inventory.rights.find(view.timeline);
