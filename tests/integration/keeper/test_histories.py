@@ -1,5 +1,6 @@
 """Two histories: each is found wherever the backups have it, a person is asked, and no reader mixes them."""
 import json
+import shlex
 import shutil
 import time
 
@@ -79,6 +80,8 @@ def test_a_history_that_only_snapshots_have_is_offered_until_a_person_has_chosen
 
     assert "has two histories" in second.fails(UNPROVEN, "backup").err
     assert second.living()["timeline"] != mixed["timeline"] and second.json("status")[0]["suspect"]
+    advised = shlex.split(second.fails(UNPROVEN, "export").err.splitlines()[-1])[1:]
+    assert len(offered(second.plain(*advised))) > 1
     second.ok("accept")
     assert set(state_in(second.ok("export"))) == keys("kept", 9)
 
@@ -304,7 +307,7 @@ def test_diff_offers_itself_for_each_history(new_rig):
 
 
 @pytest.mark.parametrize("keeper", ["survives", "dies too"])
-def test_a_time_just_before_a_crash_gives_the_last_state(new_rig, keeper):
+def test_a_time_around_a_crash_gives_the_last_state_or_offers_it(new_rig, keeper):
     r = new_rig("engram")
     r.client.put("/common", "v")
     save_copy(r, "image")
@@ -315,12 +318,16 @@ def test_a_time_just_before_a_crash_gives_the_last_state(new_rig, keeper):
         r.member.kill()
         wait_for("the log head", lambda: r.keeper.run("export", "--at", then).code == OK, seconds=8)
     r.keeper.kill()
+    unwatched = now()
     revert(r)
-    put_keys(r, "kept", 8)
+    newest = put_keys(r, "kept", 8)
     r.keeper.fails(UNPROVEN, "backup")
-    run = r.keeper.ok("export", "--at", then)
-    assert set(state_in(run)) == keys("lost", 6)
-    assert keeper == "dies too" or "no keeper is known to have watched" not in run.err
+    if keeper == "survives":
+        run = r.keeper.ok("export", "--at", then)
+        assert set(state_in(run)) == keys("lost", 6) and "no keeper is known to have watched" not in run.err
+    assert choices(r.keeper, unwatched) == [keys("kept", 8), keys("lost", 6)]
+    r.keeper.ok("accept")
+    assert "an earlier history has a revision" in r.keeper.ok("export", "--at", str(newest - 3)).err
 
 
 def clone_with_keeper(r):
@@ -363,3 +370,41 @@ def test_latest_is_not_a_clone_that_was_backed_up_first(new_rig):
     assert set(state_in(twin.ok("export"))) == keys("clone", 1)
     r.member.kill()
     assert choices(r.keeper, "latest") == both
+
+
+@pytest.mark.parametrize("deleted", [["bob"], []], ids=["same auth revision", "lower"])
+def test_a_revert_of_users_alone_takes_a_snapshot(new_rig, deleted):
+    r = new_rig("engram")
+    for name in ("alice", "bob"):
+        r.client.call("/v3/auth/user/add", {"name": name, "options": {"no_password": True}})
+    save_copy(r, "image")
+    r.member.client().call("/v3/auth/user/delete", {"name": "alice"})
+    r.keeper.ok("backup")
+    revert(r)
+    for name in deleted:
+        r.member.client().call("/v3/auth/user/delete", {"name": name})
+    r.keeper.start()
+    wait_for("a snapshot", lambda: sum(one["kind"] == "full" for one in r.keeper.json("list")) == 2)
+    restored = r.on(r.keeper.restore("latest", "restored")[0]).client()
+    assert set(restored.call("/v3/auth/user/list", {})["users"]) == {"alice", "bob"} - set(deleted)
+
+
+def test_an_idle_clone_does_not_make_a_time_give_its_state(new_rig):
+    r = new_rig("engram")
+    common = r.client.put("/common", "v")
+    save_copy(r, "image")
+    clone, twin = Member("engram", r.folder / "image"), r.another_keeper("twin")
+    r.members.append(clone)
+    share_store(r.keeper, twin)
+    twin.configure(endpoints=[clone.start().url])
+    r.keeper.start().archived(common)
+    twin.start().archived(common)
+    r.keeper.archived(put_keys(r, "production", 1))
+    then, written = now(), time.monotonic()
+    r.keeper.archived(r.member.client().put("/later", "v"))
+    r.keeper.stop()
+    wait_for("more time than clocks may differ by", lambda: time.monotonic() > written + 1.5)
+    twin.run("backup")
+    run = r.keeper.run("export", "--at", then)
+    given = [run] if run.code == OK else [r.keeper.plain(*command) for command in offered(run)]
+    assert keys("production", 1) in [set(state_in(one)) for one in given], run

@@ -226,7 +226,15 @@ void PastChecker::AskRevision(const catalog::Timeline& timeline, int64_t revisio
   const std::string question = fmt::format("revision {} of {}", revision, timeline.Name());
   const Answer answer = Read(revision, timeline);
   if (recorded.size() == 1 && stored.restorable.contains(recorded.front())) {
-    if (answer.state.ok() || !IsDisputed(recorded.front()))
+    // The point that an alarm advises stands for `latest` of its timeline.
+    const auto alarm = catalog::FindAlarm(backups_->inventory());
+    const bool one_of_two_ends =
+        alarm && alarm->last_good && alarm->last_good->timeline == timeline &&
+        alarm->last_good->revision == revision &&
+        std::ranges::any_of(stored.ends, [&](const auto& end) {
+          return WithRevision(stored.recorded, end.second.first).size() > 1;
+        });
+    if (answer.state.ok() || !(one_of_two_ends || IsDisputed(recorded.front())))
       return Expect(answer, recorded.front(), question);
     return Expect(Read(revision, timeline, DigestOf(revision, states_[recorded.front().second])),
                   recorded.front(), "the chosen state of " + question);
@@ -387,7 +395,7 @@ void PastChecker::AskTime(catalog::Time time) {
     }
   }
   const Answer answer = Read(time, std::nullopt);
-  if (seems_a_clone && !answer.state.ok()) {
+  if ((seems_a_clone || clock_in_doubt) && !answer.state.ok()) {
     const std::string choice =
         catalog::RevisionText(watched->first, DigestOf(watched->first, states_[watched->second]));
     if (base::Message(answer.state.status()).find(choice) != std::string::npos) return;

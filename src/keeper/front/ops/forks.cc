@@ -81,6 +81,30 @@ bool MayLackDigest(const catalog::Object& segment, int64_t revision) {
          (segment.run != 0 && segment.state_before == 0 && revision < segment.last_revision);
 }
 
+// Whether a run has gone over `point` or earlier revisions again after `confirmed`, and its digests
+// cannot be compared. It may be of another history, whose times say nothing of this one.
+bool IsArchivedAgainUnchecked(const catalog::Inventory& inventory,
+                              const catalog::RestorePoint& point, catalog::Time confirmed) {
+  return std::ranges::any_of(inventory.objects, [&](const catalog::Object& o) {
+    return o.kind == catalog::Kind::kSegment && o.timeline == point.timeline && o.run != 0 &&
+           (o.pruned || !catalog::Usable(o) || catalog::AwaitsProof(o)) &&
+           o.first_revision <= point.revision && BeganAt(o) > confirmed;
+  });
+}
+
+// What a keeper has recorded after `time` that has never come to `revision`; null: there is none.
+const catalog::Recording* NeverReached(const std::vector<catalog::Recording>& all, int64_t revision,
+                                       catalog::Time time) {
+  std::set<std::string> reached;
+  for (const catalog::Recording& one : all) {
+    if (one.last >= revision) reached.insert(*one.front().writer);
+  }
+  const auto found = std::ranges::find_if(all, [&](const catalog::Recording& one) {
+    return one.EndedAt() > time && one.back().state != 0 && !reached.contains(*one.front().writer);
+  });
+  return found == all.end() ? nullptr : &*found;
+}
+
 // The first one of each digest.
 std::vector<ExactPoint> DistinctStates(const std::vector<ExactPoint>& points) {
   std::vector<ExactPoint> distinct;
@@ -227,6 +251,17 @@ absl::StatusOr<ExactPoint> Forks::Choose(const std::string& what,
   return Failure(kUnproven, message);
 }
 
+// `accept` has chosen the current timeline, but a person may have read the number in an earlier
+// one.
+void Forks::WarnOfAnotherState(const catalog::Timeline& other, const catalog::RestorePoint& point) {
+  if (other.cluster_id != point.timeline.cluster_id) return;
+  const auto is_shared = [&](const ExactPoint& one) { return Has(point.timeline, one); };
+  if (std::ranges::all_of(DistinctStates(Recorded(other, point.revision)), is_shared)) return;
+  context_.messages.Warn(
+      fmt::format("an earlier history has a revision {} too: for that one, add --timeline {}",
+                  point.revision, other.Name()));
+}
+
 absl::StatusOr<ExactPoint> Forks::OfRevision(const catalog::RestorePoint& point,
                                              bool timeline_named, uint64_t chosen) {
   const std::vector<catalog::Timeline> timelines = catalog::TimelinesOf(inventory_);
@@ -238,7 +273,10 @@ absl::StatusOr<ExactPoint> Forks::OfRevision(const catalog::RestorePoint& point,
   std::vector<catalog::RestorePoint> plans = {point};
   for (const catalog::Timeline& timeline : timelines) {
     if (timeline == point.timeline) continue;
-    if (!others_count && std::ranges::count(beside, timeline) == 0) continue;
+    if (!others_count && std::ranges::count(beside, timeline) == 0) {
+      if (!timeline_named) WarnOfAnotherState(timeline, point);
+      continue;
+    }
     const auto found = catalog::Find(inventory_, point.revision, timeline);
     if (const auto* other = found.ok() ? std::get_if<catalog::RestorePoint>(&*found) : nullptr)
       plans.push_back(*other);
@@ -248,7 +286,7 @@ absl::StatusOr<ExactPoint> Forks::OfRevision(const catalog::RestorePoint& point,
   for (const catalog::RestorePoint& plan : plans) {
     std::vector<ExactPoint> recorded = DistinctStates(Recorded(plan.timeline, plan.revision));
     const bool needs_digest = plans.size() > 1 || chosen != 0 || EndsUnproven(plan);
-    const bool disputed = plan.segments.empty() && IsOfDispute(*plan.base);
+    const bool disputed = plan.base != nullptr && plan.segments.empty() && IsOfDispute(*plan.base);
     if (recorded.empty() && (needs_digest || disputed)) {
       recorded = DistinctStates(
           {WithProof({plan.timeline, plan.revision, {}, plan.revision}, /*run=*/nullptr)});
@@ -393,7 +431,9 @@ absl::StatusOr<ExactPoint> Forks::OfTime(catalog::Time time,
   }
   if (!planned.ok() && !observers.empty() &&
       EndsHistory(inventory_, reader_.Compared(timeline), *observers.front(), time)) {
-    return SeenByAll(observers, time);
+    if (time <= catalog::Timetable(inventory_, timeline).end().value_or(time))
+      return SeenByAll(observers, time);
+    return BeforeOrAfterBreak(*observers.front(), planned.status());
   }
   // A run that went on beyond that time knows it, even if a gap follows.
   if (watched && !planned.ok()) {
@@ -414,6 +454,15 @@ absl::StatusOr<ExactPoint> Forks::OfTime(catalog::Time time,
     const absl::StatusOr<ExactPoint> seen = SeenBy(*observers.front(), time);
     if (seen.ok() && DistinctStates(Recorded(timeline, seen->revision)).size() > 1)
       return SeenByAll(observers, time);
+    // An idle clone's keeper looks like one whose clock is ahead.
+    if (seen.ok() && seen->expected.state != 0 && planned.ok() &&
+        planned->revision < seen->revision) {
+      if (const Recording* behind = NeverReached(all, seen->revision, time)) {
+        return Choose(
+            "may have that time: a clone ran beside the cluster, or a keeper's clock is wrong",
+            {*seen, {timeline, behind->last, {behind->back().state}, behind->last, behind}});
+      }
+    }
   }
   RETURN_IF_ERROR(planned.status());
   const std::vector<ExactPoint> recorded = Recorded(timeline, planned->revision);
@@ -421,6 +470,17 @@ absl::StatusOr<ExactPoint> Forks::OfTime(catalog::Time time,
   if (choices.size() > 1 && !observers.empty()) return SeenByAll(observers, time);
   if (choices.size() > 1)
     return Choose(fmt::format("have revision {}", planned->revision), choices);
+  catalog::Time confirmed = planned->seen.to;
+  for (const ExactPoint& one : recorded) {
+    if (one.expected.state != 0) confirmed = std::max(confirmed, one.by->EndedAt());
+  }
+  if (confirmed < time && planned->possibly == planned->revision &&
+      IsArchivedAgainUnchecked(inventory_, *planned, confirmed)) {
+    context_.messages.Warn(
+        "no keeper is known to have watched the cluster at that time: this is its state when it "
+        "was last seen before, at " +
+        text::TimeText(confirmed));
+  }
   ExactPoint exact{timeline, planned->revision, {}, planned->possibly};
   if (!choices.empty()) exact.expected.state = choices.front().expected.state;
   // A digest that was recorded only later may be that of a later history.
@@ -428,12 +488,38 @@ absl::StatusOr<ExactPoint> Forks::OfTime(catalog::Time time,
   for (const ExactPoint& one : recorded) {
     const catalog::Object& object = one.by->ObjectOf(exact.revision);
     if (BeganAt(object) > time) continue;
+    if (time < catalog::SeenOf(object).to) {
+      const absl::StatusOr<ExactPoint> then = SeenBy(*one.by, time);
+      if (then.ok() && then->revision < exact.revision) continue;
+    }
     const bool proves_it = one.expected.state != 0 && !catalog::AwaitsProof(object);
     if (proves_it || !MayLackDigest(object, exact.revision)) return exact;
     if (exact.revision > one.by->first) unproven = one.by;
   }
+  const auto watched_with_digests = [&](const Recording* one) {
+    return one->WasWatching(time) && ObjectAt(*one, time).state_before != 0;
+  };
+  if (std::ranges::any_of(observers, watched_with_digests)) {
+    ASSIGN_OR_RETURN(const ExactPoint watchers, SeenByAll(observers, time));
+    if (watchers.revision < exact.revision) return watchers;
+  }
   if (unproven != nullptr) return WithProof(exact, unproven);
   return AsSeenThen(exact, time);
+}
+
+// For a time between two timelines: no keeper has seen when the one took the place of the other.
+absl::StatusOr<ExactPoint> Forks::BeforeOrAfterBreak(const Recording& last,
+                                                     const absl::Status& otherwise) {
+  std::vector<ExactPoint> sides = {
+      {last.front().timeline, last.last, {last.back().state}, last.last, &last}};
+  const std::vector<catalog::Timeline> timelines = catalog::TimelinesOf(inventory_);
+  const catalog::Timeline& next = *(std::ranges::find(timelines, last.front().timeline) + 1);
+  if (const std::vector<Recording>& later = RecordingsOf(next); !later.empty()) {
+    const Recording& first = later.front();
+    sides.push_back({next, first.last, {first.back().state}, first.last, &first});
+  }
+  if (DistinctStates(sides).size() < 2) return otherwise;
+  return Choose("may have that time, since no keeper saw when the cluster was replaced", sides);
 }
 
 // Where only backups that are gone or disputed had seen the revision by `time`, later ones serve if
@@ -490,7 +576,7 @@ absl::StatusOr<ExactPoint> Forks::OfLatest(const catalog::RestorePoint& newest) 
     const std::vector<ExactPoint> after = Recorded(newest.timeline, newest.revision);
     ends.insert(ends.begin(), after.begin(), after.end());
   }
-  return Choose("took writes after they parted, so `latest` is refused", DistinctStates(ends));
+  return Choose("took writes after they parted, so none is the latest", DistinctStates(ends));
 }
 
 std::optional<ExactPoint> Forks::LastStateOf(const catalog::Timeline& timeline) {

@@ -76,6 +76,9 @@ class Forks {
   absl::StatusOr<uint64_t> StateByBuilding(const catalog::RestorePoint& point);
   std::optional<ExactPoint> LastStateOf(const catalog::Timeline& timeline);
   bool Has(const catalog::Timeline& timeline, const ExactPoint& state);
+  absl::StatusOr<ExactPoint> BeforeOrAfterBreak(const Recording& last,
+                                                const absl::Status& otherwise);
+  void WarnOfAnotherState(const catalog::Timeline& other, const catalog::RestorePoint& point);
   absl::StatusOr<ExactPoint> AsSeenThen(ExactPoint exact, catalog::Time time);
   ExactPoint WithProof(ExactPoint exact, const Recording* run);
   absl::StatusOr<ExactPoint> SeenBy(const Recording& recording, catalog::Time time);

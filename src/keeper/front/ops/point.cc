@@ -309,6 +309,16 @@ absl::StatusOr<catalog::RestorePoint> SettleLatest(const Context& context, const
   return wanted ? point : proven;
 }
 
+// An alarm names the highest revision of the timeline before it, which stands for its `latest`.
+// Only a reader can tell whether that timeline has two histories.
+bool IsAdvisedEnd(const catalog::Inventory& inventory, const catalog::RestorePoint& point) {
+  const std::optional<catalog::Alarm> alarm = catalog::FindAlarm(inventory);
+  return alarm && alarm->last_good && alarm->last_good->timeline == point.timeline &&
+         point.timeline != catalog::TimelinesOf(inventory).back() &&
+         catalog::FindWindows(inventory, point.timeline).windows.back().last_revision ==
+             point.revision;
+}
+
 absl::StatusOr<catalog::RestorePoint> PointOfRevision(
     const Context& context, const Backups& backups, const catalog::Target& target,
     const std::optional<catalog::Timeline>& timeline, const Choice& choice) {
@@ -323,10 +333,11 @@ absl::StatusOr<catalog::RestorePoint> PointOfRevision(
   if (revision == nullptr) {
     ASSIGN_OR_RETURN(point, SettleLatest(context, backups, point, choice));
   }
-  ASSIGN_OR_RETURN(const ExactPoint exact,
-                   revision == nullptr
-                       ? forks.OfLatest(point)
-                       : forks.OfRevision(point, timeline.has_value(), choice.state));
+  ASSIGN_OR_RETURN(
+      const ExactPoint exact,
+      revision == nullptr || (timeline && choice.state == 0 && IsAdvisedEnd(inventory, point))
+          ? forks.OfLatest(point)
+          : forks.OfRevision(point, timeline.has_value(), choice.state));
   return PlanOf(inventory, exact, point, std::nullopt);
 }
 
