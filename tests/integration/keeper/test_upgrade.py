@@ -99,6 +99,24 @@ def test_the_old_release_deletes_nothing_of_the_new_one_after_its_findings_are_a
         assert new.restore(revision, f"at-{revision}")[1]["proven"]
 
 
+def test_a_checkpoint_of_the_old_release_hides_no_pin_of_the_new_one(upgrade):
+    old, new = upgrade.hosts
+    upgrade.change()
+    with upgrade.release("old"):
+        old.ok("backup")
+    upgrade.change()
+    new.configure(policy_more=", roll_ups: [2s, 4s]")
+    new.start()
+    name = new.json("backup")["name"]
+    rig.wait_for("a checkpoint of format 3", lambda: any(new.store().rglob("*.jsonl.3.zst")))
+    new.stop()
+    new.ok("keep", name)
+    with upgrade.release("old"):
+        for command in (["repair"], ["verify", "--acknowledge"], ["repair"]):
+            old.run(*command)
+    assert new.json("describe", name)["pinned"]
+
+
 @pytest.mark.parametrize("checkpoints", [0, 3])
 def test_the_old_release_deletes_nothing_beside_the_new_one_which_keeps_its_pin(upgrade, checkpoints):
     old, new = upgrade.hosts

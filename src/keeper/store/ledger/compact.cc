@@ -286,6 +286,16 @@ absl::StatusOr<uint64_t> CollectIn(const Compaction& compaction, size_t number,
 }  // namespace
 
 bool CheckpointIsDue(const Catalog& known) {
+  // A keeper of format 2 could write one that leaves out the records that it cannot read. None of
+  // its checkpoints outranks one of this format.
+  const auto has_snapshot = [&](bool with_digest) {
+    return std::ranges::any_of(known.inventory.objects, [&](const catalog::Object& o) {
+      return o.kind == catalog::Kind::kFull && (o.state != 0) == with_digest;
+    });
+  };
+  const bool may_be_outranked =
+      GenerationOf(known.checkpoint.name) < GenerationOf(CheckpointName("any", 1, "any", {}));
+  if (may_be_outranked && has_snapshot(false) && has_snapshot(true)) return true;
   return known.since_checkpoint >=
          std::max<uint64_t>(kCheckpointRecordsMin, known.checkpoint.objects / 4);
 }
