@@ -286,6 +286,32 @@ def test_a_deleted_user_does_not_come_back_unasked_with_the_snapshot_before_a_da
         assert "users or roles changed" in r.keeper.fails(rig.UNPROVEN, "restore", "--data-dir", str(r.folder / "restored")).err
 
 
+def test_a_cluster_whose_users_have_changed_is_not_taken_for_unchanged(new_rig: NewRig) -> None:
+    r = new_rig("engram", segment=0)
+    r.client.call("/v3/auth/user/add", {"name": "bob", "options": {"no_password": True}})
+    r.keeper.ok("backup")
+    assert r.keeper.restore("now", "before")[1]["loss_exact"]
+    r.client.call("/v3/auth/user/delete", {"name": "bob"})
+    assert "other users or roles" in r.keeper.fails(rig.HOLE, "restore", "--to", "now", "--data-dir", str(r.folder / "now")).err
+    assert not r.keeper.restore("latest", "after")[1]["loss_exact"]
+
+
+def test_latest_is_no_earlier_point_once_the_loss_of_its_segment_is_recorded(new_rig: NewRig) -> None:
+    r = new_rig("engram")
+    r.keeper.start().stored()
+    left = r.client.put("a", "earlier")
+    r.keeper.archived(left)
+    r.keeper.archived(r.client.put("a", "newest"))
+    r.keeper.stop()
+    (r.keeper.store() / manifests(r.keeper, "segment")[-1]["name"]).unlink()
+    r.keeper.fails(rig.DAMAGED, "restore", "--data-dir", str(r.folder / "restored"))
+    for command in (["restore", "--data-dir", str(r.folder / "restored")], ["get", "a", "--at", "latest"]):
+        assert f" {left}" in r.keeper.fails(rig.DAMAGED, *command).err.splitlines()[-1]
+    assert r.keeper.ok("get", "a", "--at", str(left)).out.strip() == "earlier"
+    r.keeper.ok("backup")
+    assert r.keeper.ok("get", "a", "--at", "latest").out.strip() == "newest"
+
+
 @pytest.mark.slow
 def test_a_downgrade_takes_a_snapshot(new_rig: NewRig) -> None:
     r = new_rig("etcd")
@@ -313,7 +339,7 @@ def test_a_cluster_with_the_backed_up_revision_and_other_data_is_not_taken_for_u
     assert not r.keeper.json("plan", "--to", str(revision))["loss_exact"]
 
 
-@pytest.mark.parametrize("removed", [".", "clusters/prod/spool"])
+@pytest.mark.parametrize("removed", [".", "clusters/prod/spool", "logs"])
 def test_a_daemon_whose_state_is_removed_ends_and_the_next_one_goes_on(new_rig: NewRig, removed: str) -> None:
     r = new_rig("engram")
     r.keeper.start().archived(r.client.put("a", "v"))

@@ -9,14 +9,17 @@
 #include "base/progress.h"
 #include "base/status.h"
 #include "capture/cluster.h"
+#include "capture/quorum.h"
 #include "capture/states.h"
+#include "catalog/breaks.h"
 
 namespace ops {
 namespace {
 
-// 0: the cluster has not reached that revision.
+// 0: the cluster has not reached that revision. `rights` may be null; it is left as it is if the
+// member does not tell them, as before etcd 3.5.
 absl::StatusOr<uint64_t> ReadLiveState(const Context& context, const capture::HistoryMark& known,
-                                       int64_t revision) {
+                                       int64_t revision, uint64_t* rights = nullptr) {
   const base::Progress progress("comparing");
   ASSIGN_OR_RETURN(const auto cluster, repository::OpenCluster(context.env, context.cluster));
   cluster->Expect({.accepted = known});
@@ -26,6 +29,11 @@ absl::StatusOr<uint64_t> ReadLiveState(const Context& context, const capture::Hi
   });
   if (member == members.end()) return absl::UnavailableError("the cluster has no quorum");
   ASSIGN_OR_RETURN(const auto client, cluster->ClientOf(member->endpoint, agent::kMemberTimeout));
+  if (rights != nullptr) {
+    const absl::StatusOr<uint64_t> told = capture::AskRights(*client, agent::kMemberTimeout);
+    if (capture::IsUnreachable(told.status())) return told.status();
+    *rights = told.value_or(*rights);
+  }
   absl::StatusOr<uint64_t> state = capture::ReadState(*client, revision);
   if (absl::IsOutOfRange(state.status()) && member->revision < revision) return uint64_t{0};
   return state;
@@ -41,8 +49,16 @@ bool HasBackedUpState(const Context& context, const catalog::Inventory& inventor
       recorded.insert(o.state);
   }
   if (recorded.empty()) return true;
-  const auto live = ReadLiveState(context, agent::MarkOf(inventory, timeline), revision);
-  if (live.ok() && recorded.contains(*live)) return true;
+  const catalog::Object* snapshot = catalog::NewestSnapshot(inventory, timeline);
+  const uint64_t stored_rights = snapshot == nullptr ? 0 : snapshot->rights;
+  uint64_t rights = stored_rights;
+  const auto live = ReadLiveState(context, agent::MarkOf(inventory, timeline), revision,
+                                  rights == 0 ? nullptr : &rights);
+  if (live.ok() && recorded.contains(*live)) {
+    if (rights == stored_rights) return true;
+    context.messages.Warn("the cluster has other users or roles than the backups");
+    return false;
+  }
   context.messages.Warn(
       live.ok()
           ? fmt::format("the cluster has other data at revision {} than the backups", revision)

@@ -281,6 +281,26 @@ absl::Status RefuseUnproven(const Context& context, const catalog::RestorePoint&
                                        : RestoreCommandFor(context, all)));
 }
 
+// Once its loss is recorded, a segment no longer counts for the newest point. That must not make an
+// earlier one pass for `latest`.
+absl::Status CheckNothingLostFollows(const Context& context, const Backups& backups,
+                                     const catalog::RestorePoint& latest) {
+  for (const catalog::Object& o : backups.inventory().objects) {
+    if (o.kind != catalog::Kind::kSegment || o.timeline != latest.timeline || o.pruned ||
+        o.last_revision <= latest.revision || !o.stores.empty() || o.damaged.empty() ||
+        backups.catalog().undelivered.contains(o.name)) {
+      continue;
+    }
+    return Failure(
+        kDamaged,
+        fmt::format("`latest` needs revisions {}–{}, which have no intact copy. The newest point "
+                    "that is left:\n  {}",
+                    o.first_revision, o.last_revision,
+                    CommandFor(context, {latest.timeline, latest.revision, latest.seen.to})));
+  }
+  return absl::OkStatus();
+}
+
 absl::StatusOr<catalog::RestorePoint> SettleLatest(const Context& context, const Backups& backups,
                                                    catalog::RestorePoint point,
                                                    const Choice& choice) {
@@ -291,6 +311,8 @@ absl::StatusOr<catalog::RestorePoint> SettleLatest(const Context& context, const
     return PointOrFailure(catalog::Find(inventory, revision, timeline), inventory, revision,
                           timeline);
   };
+  if (unproven != Unproven::kSkip)
+    RETURN_IF_ERROR(CheckNothingLostFollows(context, backups, point));
   if (const int64_t newest = NewestDelivered(context, backups, point); newest < point.revision) {
     ASSIGN_OR_RETURN(point, plan(newest));
   }

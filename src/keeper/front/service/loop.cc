@@ -25,6 +25,7 @@
 #include "net/server.h"
 #include "ops/error.h"
 #include "repository/guard_names.h"
+#include "repository/notes.h"
 #include "service/audit_job.h"
 #include "service/dead_man_job.h"
 #include "service/deletion_alarm.h"
@@ -68,9 +69,14 @@ absl::StatusOr<net::ListenAddress> ParseListen(const std::string& listen) {
 absl::Status CheckStateIsInPlace(const base::File& lock, const agent::Context& context,
                                  const catalog::Timeline& timeline) {
   const std::string spool = base::JoinPath(context.PathOf(repository::kSpoolName), timeline.Name());
-  const bool spool_is_gone =
-      timeline != catalog::Timeline() && absl::IsNotFound(context.env.files.Stat(spool).status());
-  if (lock.IsInPlace().value_or(true) && !spool_is_gone) return absl::OkStatus();
+  const auto is_gone = [&](const std::string& path) {
+    return timeline != catalog::Timeline() &&
+           absl::IsNotFound(context.env.files.Stat(path).status());
+  };
+  if (lock.IsInPlace().value_or(true) && !is_gone(spool) &&
+      !is_gone(repository::LogsDir(context.config))) {
+    return absl::OkStatus();
+  }
   return base::MakeStatus(absl::StatusCode::kUnavailable,
                           "files in {} were removed while the daemon ran: start it again",
                           context.config.state_dir);
