@@ -111,7 +111,6 @@ int Observe(const Session& session, const std::string& name, SignalWaiter& signa
   const std::string prefix = name + "/";
   const auto watcher = client::Watcher::Create(*session.client, true);
   const ActionGuard guard(signals);
-  signals.OnSignal([&watcher] { watcher->Stop(); });
   std::string leader_key;
   int64_t shown_revision = 0;
   int64_t watched_from = 0;
@@ -124,6 +123,7 @@ int Observe(const Session& session, const std::string& name, SignalWaiter& signa
     request.set_limit(1);
     const auto response = session.client->Call(client::kRange, request);
     if (!response.ok()) return FailCall(response.status());
+    if (watched_from == 0) signals.OnSignal([&watcher] { watcher->Stop(); });
     if (response->kvs_size() > 0) {
       const mvccpb::KeyValue& leader = response->kvs(0);
       if (leader.key() != leader_key || leader.mod_revision() != shown_revision) {

@@ -7,6 +7,7 @@
 #include <sys/signalfd.h>
 #include <unistd.h>
 
+#include <cstdlib>
 #include <mutex>
 #include <thread>
 
@@ -22,7 +23,8 @@ struct SignalWaiter::State {
   int signals = -1;
   int wake = -1;
   std::thread thread;
-  std::function<void()> action;
+  std::mutex mutex;
+  std::function<void()> action;  // guarded by mutex
 };
 
 SignalWaiter::SignalWaiter() : state_(std::make_unique<State>()) {
@@ -34,20 +36,24 @@ SignalWaiter::SignalWaiter() : state_(std::make_unique<State>()) {
   state_->signals = signalfd(-1, &set, SFD_CLOEXEC);
   state_->wake = eventfd(0, EFD_CLOEXEC);
   CHECK(state_->signals >= 0 && state_->wake >= 0);
+  state_->thread = std::thread([this] {
+    const bool signalled = Wait();
+    const std::lock_guard lock(state_->mutex);
+    if (state_->action) return state_->action();
+    if (signalled) std::_Exit(EXIT_FAILURE);
+  });
 }
 
-void SignalWaiter::Wait() {
+bool SignalWaiter::Wait() {
   pollfd fds[2] = {{state_->signals, POLLIN, 0}, {state_->wake, POLLIN, 0}};
   while (poll(fds, 2, -1) < 0) {
   }
+  return fds[0].revents != 0;
 }
 
 void SignalWaiter::OnSignal(std::function<void()> action) {
+  const std::lock_guard lock(state_->mutex);
   state_->action = std::move(action);
-  state_->thread = std::thread([this] {
-    Wait();
-    state_->action();
-  });
 }
 
 void SignalWaiter::Raise() {
@@ -106,6 +112,8 @@ absl::Status Contender::Acquire(std::string_view name, std::string_view value) {
   pb::RangeRequest own;
   own.set_key(key_);
   ASSIGN_OR_RETURN(const pb::RangeResponse found, client_.Call(client::kRange, own));
+  const std::lock_guard lock(mutex_);
+  if (stopped_) return absl::CancelledError("context canceled");
   if (found.kvs_size() > 0 && found.kvs(0).create_revision() == revision_) return absl::OkStatus();
   return absl::CancelledError("mutex: session is expired");
 }

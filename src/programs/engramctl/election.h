@@ -23,10 +23,10 @@ class SignalWaiter {
  public:
   SignalWaiter();
   // Runs `action` once, on a thread of its own, when a signal or Raise() comes first. At most one
-  // action.
+  // action. Until then a signal ends the process.
   void OnSignal(std::function<void()> action);
-  // Waits for a signal or Raise().
-  void Wait();
+  // Waits for a signal or Raise(); true for a signal.
+  bool Wait();
   // Ends the waiting without a signal.
   void Raise();
   // Raise(), then waits until the action has run. What the action refers to must live until then.

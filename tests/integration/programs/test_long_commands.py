@@ -1,5 +1,6 @@
 """The streams of engramctl outlive their token, and a lock's command runs only with the lock."""
 import contextlib
+import socket
 import subprocess
 from collections.abc import Callable, Iterator
 from pathlib import Path
@@ -55,3 +56,15 @@ def test_a_waiter_whose_key_is_deleted_does_not_run_its_command(member: Node, tm
         wait_for("the waiter's key", lambda: len(member.get("l/", "l0")["kvs"]) == 2)
         member.ok("/v3/kv/deleterange", {"key": b64("l/"), "range_end": b64("l0")})
     assert (waiter.returncode, (tmp_path / "ran").exists()) == (1, False)
+
+
+@pytest.mark.parametrize("words", ["lock l true", "elect e me", "elect -l e"])
+def test_a_signal_ends_the_wait_for_a_silent_server(words: str) -> None:
+    with socket.create_server(("127.0.0.1", 0)) as silent:
+        command = [f"{BIN}/engramctl", f"--endpoints=127.0.0.1:{silent.getsockname()[1]}", *words.split()]
+        with subprocess.Popen(command) as process, silent.accept()[0]:
+            try:
+                process.terminate()
+                assert process.wait(timeout=60) == 1
+            finally:
+                process.kill()
