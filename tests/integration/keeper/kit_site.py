@@ -32,7 +32,8 @@ class Site:
         self.members[name] = Member("engram", self.folder / f"data-{name}")
         self.adopt(self.members[name])
         kit = ["--kit", self.kit] if self.kit.exists() else []
-        made = self.run("init", "--endpoints", self.members[name].start().url, "--name", name, "--store", store, "--dir", f"{name}-1", "-o", "json", *kit, *flags).json
+        made = self.run("init", "--endpoints", self.members[name].start().url, "--name", name,
+                        "--store", store, "--dir", f"{name}-1", "-o", "json", *kit, *flags).json
         Path(made["recovery_kit"]).unlink() if kit else shutil.move(made["recovery_kit"], self.kit)
         (self.folder / f"{name}-1/recovery-identity").unlink(missing_ok=True)
         for number in range(2, keepers + 1):

@@ -181,7 +181,7 @@ class AbandoningStore final : public Store {
   // With copies of the arguments.
   template <typename Result, typename... Parameters, typename... Arguments>
   Result Forward(Result (Store::*verb)(Parameters...), const Deadline& deadline,
-                 Arguments... arguments) {
+                 const Arguments&... arguments) {
     return RunOrAbandon(folder_, clock_, deadline,
                         [inner = inner_, verb, arguments...](Call& call) {
                           return ((*inner).*verb)(arguments..., call.deadline());
