@@ -2,10 +2,10 @@
 
 #include <algorithm>
 #include <future>
-#include <unordered_map>
-#include <unordered_set>
 #include <vector>
 
+#include "absl/container/flat_hash_map.h"
+#include "absl/container/flat_hash_set.h"
 #include "base/crc32c.h"
 #include "base/progress.h"
 #include "base/status.h"
@@ -105,7 +105,7 @@ absl::StatusOr<OpenedDb> OpenChecked(const std::string& path, const ReadOptions&
 absl::StatusOr<Summary> Summarize(const bolt::ReadTx& tx) {
   Summary summary;
   ASSIGN_OR_RETURN(summary.hash, HashAll(tx));
-  std::unordered_set<std::string> live;
+  absl::flat_hash_set<std::string> live;
   RETURN_IF_ERROR(ForEachRecord(tx, [&](const KeyRecord& record) {
     summary.revision = record.revision.revision.main;
     if (record.revision.tombstone) {
@@ -145,7 +145,7 @@ absl::StatusOr<HashKv> HashKvOf(const bolt::ReadTx& tx, int64_t revision) {
   const int64_t r = revision == 0 ? current : revision;
 
   // The newest record of each key at r.
-  std::unordered_map<std::string, mvcc::RevisionKey> newest;
+  absl::flat_hash_map<std::string, mvcc::RevisionKey> newest;
   RETURN_IF_ERROR(ForEachRecord(tx, [&](const KeyRecord& record) {
     if (record.revision.revision.main <= r) newest[std::string(record.user_key)] = record.revision;
     return absl::OkStatus();

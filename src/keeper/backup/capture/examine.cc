@@ -3,9 +3,9 @@
 #include <algorithm>
 #include <future>
 #include <string>
-#include <unordered_map>
 #include <vector>
 
+#include "absl/container/flat_hash_map.h"
 #include "base/bytes.h"
 #include "base/status.h"
 #include "bolt/db.h"
@@ -70,7 +70,7 @@ class StateWalk {
 
 // What the rows say: the digests of the revisions, and counts and prefixes of the live keys.
 absl::Status ReadRows(const bolt::ReadTx& tx, Examination* out) {
-  std::unordered_map<std::string, std::string_view> live;  // values, until the view ends
+  absl::flat_hash_map<std::string, std::string_view> live;  // values, until the view ends
   StateWalk walk(out);
   RETURN_IF_ERROR(
       snapshot::ForEachRecord(tx, [&](const snapshot::KeyRecord& record) -> absl::Status {

@@ -14,6 +14,8 @@ namespace {
 
 // With ten million keys, an insertion moves 30 KiB.
 constexpr int kBucketBits = 12;
+// A bucket grows by at least so many rows, or each insertion into a small one would move it.
+constexpr size_t kGrowthRows = 4;
 
 absl::uint128 RowHashOf(const LiveRows::Change& change) {
   return absl::MakeUint128(change.row_high, change.row_low);
@@ -53,11 +55,13 @@ void LiveRows::Apply(const Change& change) {
   } else if (known) {
     bucket.erase(at);
     --size_;
-    if (bucket.capacity() > bucket.size() + bucket.size() / 4 + 1) bucket.shrink_to_fit();
+    if (bucket.capacity() > bucket.size() + bucket.size() / 8 + 2 * kGrowthRows)
+      bucket.shrink_to_fit();
   } else if (puts) {
     const auto index = at - bucket.begin();
     // All buckets grow in step, so larger steps also leave more holes in the heap.
-    if (bucket.size() == bucket.capacity()) bucket.reserve(bucket.size() + bucket.size() / 32 + 1);
+    if (bucket.size() == bucket.capacity())
+      bucket.reserve(bucket.size() + bucket.size() / 32 + kGrowthRows);
     bucket.insert(bucket.begin() + index, change);
     ++size_;
   }
