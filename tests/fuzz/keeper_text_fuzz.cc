@@ -26,6 +26,8 @@ extern "C" int LLVMFuzzerTestOneInput(const uint8_t* data, size_t size) {
   const std::string value = "k8s:enc:" + std::string(input);
   const std::string_view prefix = text::EncryptionPrefixOf(value);
   CHECK(prefix.empty() || (prefix.ends_with(':') && value.starts_with(prefix)));
+  const std::string hidden = text::RecordedPrefixOf("/any", value);
+  CHECK(hidden.empty() || text::NameSameKey(hidden, prefix));
   CHECK(!text::IsOwnHost(std::string(input.substr(0, input.find('\0'))) + ".example"));
   const auto command = base::ShellCommand(std::string(input), {}, "/no/shell");
   if (command.ok()) CHECK(!command->empty());

@@ -5,7 +5,7 @@ from datetime import UTC, datetime
 
 import yaml
 from generated_history import Workload, deployment, kube_object, secret
-from rig import OK, UNPROVEN, UNSAFE, wait_for
+from rig import DAMAGED, OK, UNPROVEN, UNSAFE, wait_for
 from test_reverts import put_back, save_copy
 
 WEB = ("deploy/web", "-n", "shop")
@@ -19,6 +19,23 @@ def run_printed(keeper, command):
     run = keeper.plain(*shlex.split(command)[1:])
     assert run.code == OK, run
     return run.out
+
+
+def test_history_fails_rather_than_leave_out_an_earlier_timeline(new_rig):
+    r = new_rig("engram")
+    keeper = r.keeper
+    keeper.ok("backup")
+    keeper.start().archived(old := r.client.put("/plain", "old"))
+    segments = keeper.objects(kind="archive")
+    r.replace(keeper.restore(old, "restored")[0])
+    follow_into_timeline(r, 2)
+    keeper.archived(r.client.put("/plain", "new"))
+    keeper.stop()
+    for segment in segments:
+        segment.unlink()
+    refused = keeper.fails(DAMAGED, "history", "/plain")
+    assert "cannot read the earlier timeline" in refused.err and not refused.out
+    assert keeper.json("history", "/plain", *re.search("`(--timeline .*?)`", refused.err)[1].split())
 
 
 def test_history_and_changes_go_on_before_a_restore(new_rig):

@@ -28,6 +28,11 @@ def phases(keeper: Keeper) -> dict[str, str]:
     return {phase["name"]: phase["text"] for phase in keeper.json("drill", "run")["phases"]}
 
 
+def encryption_config(name: str, secret: str) -> str:
+    providers = [{"aescbc": {"keys": [{"name": name, "secret": secret}]}}]
+    return json.dumps({"kind": "EncryptionConfiguration", "resources": [{"resources": ["secrets"], "providers": providers}]})
+
+
 @pytest.fixture
 def r(new_rig: NewRig) -> Rig:
     made = new_rig("engram", segment=0)
@@ -136,8 +141,7 @@ def test_a_bundled_key_with_the_right_name_and_another_secret_is_no_protection(r
     config, ours, theirs = r.folder / "encryption.json", "A" * 43 + "=", "B" * 42 + "A="
 
     def bundle(secret: str) -> None:
-        providers = [{"aescbc": {"keys": [{"name": "key1", "secret": secret}]}}]
-        config.write_text(json.dumps({"kind": "EncryptionConfiguration", "resources": [{"resources": ["secrets"], "providers": providers}]}))
+        config.write_text(encryption_config("key1", secret))
         r.keeper.ok("bundle", "take")
 
     r.keeper.configure(cluster_more=f"bundle: {{paths: [{config}]}}")
@@ -150,6 +154,67 @@ def test_a_bundled_key_with_the_right_name_and_another_secret_is_no_protection(r
     bundle(ours)
     r.keeper.ok("drill", "run")
     r.keeper.ok("status", "--check")
+
+
+def test_no_text_of_a_users_value_reaches_a_store_and_any_api_servers_key_is_needed(r: Rig) -> None:
+    keeper, config, secret = r.keeper, r.folder / "encryption.json", "A" * 43 + "="
+    r.client.put("/app/text", "k8s:enc:aescbc:v1:hunter2:and more text")
+    r.client.put("/registry/other", "k8s:enc:user:hunter2:x:")
+    keeper.ok("backup")
+    keeper.ok("drill", "run")
+    keeper.ok("status", "--check")
+
+    r.client.put("/custom/secrets/default/a", encrypted("hunter2", secret))
+    keeper.ok("backup")
+    keeper.fails(UNPROVEN, "drill", "run")
+    assert "no bundle has the key" in risks(keeper)
+    assert not [path for path in keeper.store().rglob("*") if path.is_file() and b"hunter2" in path.read_bytes()]
+
+    config.write_text(encryption_config("hunter2", secret))
+    keeper.configure(cluster_more=f"bundle: {{paths: [{config}]}}")
+    keeper.ok("bundle", "take")
+    keeper.ok("drill", "run")
+    keeper.ok("status", "--check")
+
+
+def test_a_replaced_secret_needs_a_drill_and_each_point_gets_the_one_that_opens_it(r: Rig) -> None:
+    keeper, config, old, new = r.keeper, r.folder / "encryption.json", "A" * 43 + "=", "B" * 42 + "A="
+
+    def bundle(secret: str) -> Any:
+        config.write_text(encryption_config("key1", secret))
+        keeper.ok("bundle", "take")
+        return [one["name"] for one in keeper.json("list") if one["kind"] == "bundle"][-1]
+
+    keeper.configure(cluster_more=f"bundle: {{paths: [{config}]}}")
+    first = bundle(old)
+    r.client.put(SECRET, encrypted("key1", old))
+    before = r.client.put(SECRET + "2", encrypted("key1", old))
+    keeper.ok("backup")
+    keeper.ok("drill", "run")
+    second = bundle(new)
+    assert "no drill has passed with secret" in risks(keeper)
+    keeper.ok("drill", "run")  # with the first bundle, as a recovery would
+    keeper.ok("status", "--check")
+
+    mixed = r.client.put(SECRET, encrypted("key1", new))
+    keeper.ok("backup")
+    keeper.fails(UNPROVEN, "drill", "run")
+    after = r.client.put(SECRET + "2", encrypted("key1", new))
+    keeper.ok("backup")
+    r.member.kill()
+    plans = {to: keeper.json("plan", "--to", str(to), "--members", "m1=http://10.0.0.1:2380") for to in (before, mixed, after)}
+    assert [(plans[to]["bundle"], plans[to]["undecryptable"]) for to in (before, after)] == [(first, []), (second, [])]
+    assert "leaves 1 value unreadable" in plans[mixed]["undecryptable"][0]
+
+
+def test_without_a_daemon_an_idle_cluster_is_compared_with_its_backup(new_rig: NewRig) -> None:
+    r = new_rig("engram")
+    r.client.put("/a", "1")
+    r.keeper.ok("backup")
+    shift_clock(r.keeper, 60)
+    r.keeper.ok("status", "--check")
+    r.client.call("/v3/auth/user/add", {"name": "bob", "options": {"no_password": True}})
+    assert "may have other data or users" in risks(r.keeper)
 
 
 @pytest.mark.skipif(os.geteuid() != 0, reason="mounting needs root")

@@ -121,6 +121,17 @@ def test_a_cluster_that_serves_is_not_rolled_back_to_values_that_no_key_reads(pl
     assert "is rolled back" in plane.run("--to", 2).stdout
 
 
+def test_a_rollback_gets_the_secret_that_its_values_had_under_the_same_name(plane: Plane) -> None:
+    (host,) = plane.members
+    host.write(ENCRYPTION, json.dumps(ENCRYPTED))
+    add_api_server(host, f"--encryption-provider-config={ENCRYPTION}")
+    assert host.ctl("put", "/registry/secrets/a/b", encrypted("k", "a" * 32, iv=b"y" * 16))
+    plane.back_up()
+    edit(host, ENCRYPTION, "a" * 32, "b" * 32)
+    assert plane.recover("--to", 2)["passed"]
+    assert json.loads(host.path(ENCRYPTION).read_text()) == ENCRYPTED
+
+
 def test_plan_prints_what_recover_then_does_even_if_that_is_killed(plane: Plane) -> None:
     backed_up(plane).put("/mistake")
     program, _, *flags = plane.command("--to", 2, "-o", "json")

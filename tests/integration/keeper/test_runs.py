@@ -7,6 +7,7 @@ import shutil
 import subprocess
 import time
 from collections.abc import Callable
+from datetime import UTC, datetime
 from pathlib import Path
 from typing import Any
 
@@ -286,6 +287,31 @@ def test_a_deleted_user_does_not_come_back_unasked_with_the_snapshot_before_a_da
         assert "users or roles changed" in r.keeper.fails(rig.UNPROVEN, "restore", "--data-dir", str(r.folder / "restored")).err
 
 
+def test_a_time_at_which_users_may_have_changed_unwatched_is_refused(new_rig: NewRig) -> None:
+    r = new_rig("engram", segment=0)
+    r.client.call("/v3/auth/user/add", {"name": "bob", "options": {"no_password": True}})
+    r.keeper.ok("backup")
+    unchanged = datetime.now(UTC).isoformat()
+    r.keeper.ok("backup")
+    r.client.call("/v3/auth/user/delete", {"name": "bob"})
+    deleted = datetime.now(UTC).isoformat()
+    between = r.client.put("a", "1")
+    r.client.put("a", "2")
+    r.keeper.ok("backup")
+    r.keeper.fails(rig.UNPROVEN, "restore", "--to", str(between), "--data-dir", str(r.folder / "between"))
+    r.keeper.restore(unchanged, "unchanged")
+    assert "users or roles changed" in r.keeper.fails(rig.UNPROVEN, "restore", "--to", deleted, "--data-dir", str(r.folder / "deleted")).err
+    r.keeper.restore("latest", "latest")
+
+
+def test_backups_go_on_with_an_empty_writer_file(new_rig: NewRig) -> None:
+    r = new_rig("engram")
+    r.keeper.ok("backup")
+    (r.keeper.state_dir / "writer").write_text("")
+    r.keeper.start().archived(r.client.put("a", "afterwards"))
+    assert r.keeper.ok("get", "a", "--at", "latest").out.strip() == "afterwards"
+
+
 def test_a_cluster_whose_users_have_changed_is_not_taken_for_unchanged(new_rig: NewRig) -> None:
     r = new_rig("engram", segment=0)
     r.client.call("/v3/auth/user/add", {"name": "bob", "options": {"no_password": True}})
@@ -305,7 +331,7 @@ def test_latest_is_no_earlier_point_once_the_loss_of_its_segment_is_recorded(new
     r.keeper.stop()
     (r.keeper.store() / manifests(r.keeper, "segment")[-1]["name"]).unlink()
     r.keeper.fails(rig.DAMAGED, "restore", "--data-dir", str(r.folder / "restored"))
-    for command in (["restore", "--data-dir", str(r.folder / "restored")], ["get", "a", "--at", "latest"]):
+    for command in (["restore", "--data-dir", str(r.folder / "restored")], ["get", "a", "--at", "latest"], ["drill", "run"]):
         assert f" {left}" in r.keeper.fails(rig.DAMAGED, *command).err.splitlines()[-1]
     assert r.keeper.ok("get", "a", "--at", str(left)).out.strip() == "earlier"
     r.keeper.ok("backup")

@@ -6,6 +6,7 @@ import shutil
 import pytest
 import rig
 from harness.programs import release_program
+from test_backup_loss import shift_clock
 
 ONE_SNAPSHOT = "retention: {window: none, hourly: 1, daily: 0, weekly: 0, monthly: 0, keep_proven: 1}"
 
@@ -115,6 +116,34 @@ def test_a_checkpoint_of_the_old_release_hides_no_pin_of_the_new_one(upgrade):
         for command in (["repair"], ["verify", "--acknowledge"], ["repair"]):
             old.run(*command)
     assert new.json("describe", name)["pinned"]
+
+
+def test_checkpoints_of_the_old_release_lose_no_pin_note_or_drill_before_the_new_one_has_any(upgrade):
+    old, new = upgrade.hosts
+    upgrade.change()
+    with upgrade.release("old"):
+        theirs = old.json("backup")["name"]
+    before = set(new.objects())
+    upgrade.change()
+    name = new.json("backup")["name"]
+    new.ok("keep", name)
+    new.ok("keep", theirs)
+    new.ok("annotate", name, "before the migration")
+    new.ok("drill", "run")
+    written = set(new.objects()) - before
+
+    old.configure(cluster_more=ONE_SNAPSHOT)
+    shift_clock(old, 3 * 86400)  # so that the new keeper counts as gone, and its log may be shortened
+    with upgrade.release("old"):
+        for _ in range(3):
+            upgrade.change()
+            for command in (["backup"], ["verify", "--acknowledge"], ["repair"]):
+                print(old.run(*command))
+    assert len(list(new.store().rglob("checkpoints/*.jsonl.zst"))) >= 2 and not list(new.store().rglob("*.jsonl.3.zst"))
+    assert written <= set(new.objects())
+    described = new.json("describe", name)
+    assert described["pinned"] and described["note"] == "before the migration" and new.json("describe", theirs)["pinned"]
+    assert [one["result"] for one in new.json("drill", "history")] == ["passed"] and new.json("status")[0]["tested"]
 
 
 @pytest.mark.parametrize("checkpoints", [0, 3])

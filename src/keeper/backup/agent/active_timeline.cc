@@ -339,6 +339,7 @@ void ActiveTimeline::RequestSnapshot(std::string why) {
 void ActiveTimeline::OnRights(uint64_t rights) {
   const base::MutexLock lock(mutex_);
   rights_seen_at_ = clock_.Monotonic();
+  rights_watched_.insert(rights);
   if (const std::optional<catalog::Object>& last = state_.last_full; last && rights != rights_) {
     // The number only counts changes, so after a revert it may stand for others.
     const bool unwatched = rights_ == 0 && rights > capture::RightsOf(0, false) &&
@@ -352,9 +353,14 @@ void ActiveTimeline::OnRights(uint64_t rights) {
   }
   if (std::exchange(watched_.rights, rights) != rights) {
     watched_.rights_since = clock_.Wall();
-    rights_await_head_ = state_.last_full.has_value() && rights > state_.last_full->rights;
+    rights_await_head_ = state_.last_full.has_value() && rights != state_.last_full->rights;
   }
   TellWatchedLocked();
+}
+
+bool ActiveTimeline::HasWatchedRights(uint64_t rights) const {
+  const base::MutexLock lock(mutex_);
+  return rights_watched_.contains(rights);
 }
 
 base::Duration ActiveTimeline::rights_seen_at() const {

@@ -2,7 +2,7 @@
 
 #include <algorithm>
 #include <optional>
-#include <string_view>
+#include <string>
 
 #include "mvcc/key_value.h"
 #include "text/encryption_prefix.h"
@@ -11,14 +11,13 @@ namespace agent {
 
 void NewKeys::OnRevision(const events::RevisionView& revision, ActiveTimeline& timeline) {
   for (const events::EventView& event : revision.events) {
-    const std::string_view value =
-        mvcc::DecodeKeyValue(event.key_value).value_or(mvcc::KeyValue()).value;
-    const std::string_view prefix = text::EncryptionPrefixOf(value);
+    const mvcc::KeyValue kv = mvcc::DecodeKeyValue(event.key_value).value_or(mvcc::KeyValue());
+    const std::string prefix = text::RecordedPrefixOf(kv.key, kv.value);
     const auto is_it = [&](const std::string& known) { return text::NameSameKey(known, prefix); };
     if (prefix.empty() || std::ranges::any_of(seen_, is_it)) continue;
     const std::optional<catalog::Object> snapshot = timeline.state().last_full;
     if (snapshot.has_value() && revision.revision <= snapshot->last_revision) continue;
-    text::AddEncryptionPrefix(value, &seen_);
+    text::AddEncryptionPrefix(kv.key, kv.value, &seen_);
     const bool recorded =
         snapshot.has_value() && std::ranges::any_of(*snapshot->encryptions, is_it);
     if (!recorded && std::ranges::any_of(seen_, is_it))

@@ -6,6 +6,7 @@
 #include <algorithm>
 
 #include "catalog/drills.h"
+#include "catalog/secrets.h"
 
 namespace agent {
 namespace {
@@ -16,9 +17,10 @@ std::string RecipientsFact(const catalog::Object& snapshot) {
 }
 
 // The first fact of the snapshot that the drill lacks, for people.
-std::string WhatHasChanged(const catalog::Object& snapshot, const catalog::Object& drill) {
+std::string WhatHasChanged(const catalog::Object& snapshot, const SetUp& needed,
+                           const catalog::Object& drill) {
   if (!drill.tested.contains(RecipientsFact(snapshot))) return "these recipients";
-  for (const std::string& fact : SetUpOfSnapshot(snapshot)) {
+  for (const std::string& fact : needed) {
     if (!drill.tested.contains(fact)) return fact;
   }
   return "";
@@ -26,11 +28,12 @@ std::string WhatHasChanged(const catalog::Object& snapshot, const catalog::Objec
 
 }  // namespace
 
-SetUp SetUpOfSnapshot(const catalog::Object& snapshot) {
+SetUp SetUpOfSnapshot(const catalog::Inventory& inventory, const catalog::Object& snapshot) {
   SetUp facts = {RecipientsFact(snapshot)};
   if (!snapshot.storage_version->empty())
     facts.insert("storage version " + *snapshot.storage_version);
   for (const std::string& prefix : *snapshot.encryptions) facts.insert("key " + prefix);
+  if (!snapshot.encryptions->empty()) facts.merge(catalog::PresentSecrets(inventory));
   return facts;
 }
 
@@ -65,8 +68,9 @@ Tested FindTested(const ledger::Catalog& known, const catalog::Object& newest_sn
   std::ranges::stable_sort(drills, std::ranges::greater(),
                            [](const catalog::Object* drill) { return drill->last_seen.from; });
 
-  Tested tested{.needed = SetUpOfSnapshot(newest_snapshot)};
-  if (!drills.empty()) tested.lacking = WhatHasChanged(newest_snapshot, *drills.front());
+  Tested tested{.needed = SetUpOfSnapshot(known.inventory, newest_snapshot)};
+  if (!drills.empty())
+    tested.lacking = WhatHasChanged(newest_snapshot, tested.needed, *drills.front());
   std::erase_if(drills, [&](const catalog::Object* drill) {
     return !std::ranges::includes(*drill->tested, tested.needed);
   });

@@ -27,8 +27,8 @@ inline constexpr char kKnownKeysChecked[] = "checked known keys";
 // It did not restore the newest point, so it says nothing of why another drill failed.
 inline constexpr char kOlderPoint[] = "an older point";
 
-// Its recipients, its storage version, and the keys that its values are encrypted with.
-SetUp SetUpOfSnapshot(const catalog::Object& snapshot);
+// Its recipients, its storage version, the keys of its values, and the secrets that hosts have now.
+SetUp SetUpOfSnapshot(const catalog::Inventory& inventory, const catalog::Object& snapshot);
 // Of a store, by its name in this keeper's configuration.
 std::string FactOfStore(const ledger::Catalog& known, const std::string& store);
 // The newest snapshot of the timeline that the store has intact; null: none.

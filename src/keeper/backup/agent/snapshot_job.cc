@@ -15,6 +15,7 @@
 #include "capture/sealed_file.h"
 #include "catalog/breaks.h"
 #include "catalog/recordings.h"
+#include "catalog/rights.h"
 #include "client/methods.h"
 #include "proto/rpc.pb.h"
 #include "repository/guard_names.h"
@@ -202,6 +203,11 @@ absl::StatusOr<std::optional<BackupResult>> SnapshotJob::TakeOn(
   if (!IsOfCluster(full.member, before, timeline.state().mark)) return std::nullopt;
 
   catalog::Object object = Describe(timeline, download);
+  if (previous.has_value() && previous->rights != 0 && previous->rights != object.rights &&
+      !timeline.HasWatchedRights(previous->rights)) {
+    object.strain +=
+        fmt::format("{}{}", object.strain.empty() ? "" : "; ", catalog::kRightsUndated);
+  }
   if (Prove(timeline, download, previous, &object) && previous.has_value()) {
     // Another history has outgrown the old one unseen.
     RETURN_IF_ERROR(tracker_.OnDiverged(timeline, object.suspect));

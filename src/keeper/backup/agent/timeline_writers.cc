@@ -151,7 +151,7 @@ uint64_t TimelineWriters::NextBundleNumber() {
 void TimelineWriters::OnStored(const catalog::Inventory& stored) {
   const base::MutexLock lock(mutex_);
   for (const catalog::Object& object : stored.objects) {
-    if (object.kind == catalog::Kind::kBundle && *object.writer == writer_id_)
+    if (object.kind == catalog::Kind::kBundle)
       bundle_number_ = std::max(bundle_number_, catalog::NumberOfBundle(object));
   }
 }

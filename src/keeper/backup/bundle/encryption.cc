@@ -5,6 +5,7 @@
 #include <map>
 #include <set>
 
+#include "base/sha256.h"
 #include "bundle/contents.h"
 #include "bundle/static_pods.h"
 #include "client/client.h"
@@ -110,7 +111,11 @@ class Reader {
       Fail(fmt::format("line {}: the secret of {} key `{}` is not a base64 key of a valid length",
                        key.line, kind, name));
     } else {
-      keys_.insert({.provider = kind, .version = "v1", .name = name});
+      const KeyName named{.provider = kind, .version = "v1", .name = name};
+      keys_.insert(named);
+      // Enough to tell two secrets apart, and too little to confirm a guess of one.
+      const std::string hash = base::DigestToHex(base::Sha256(PrefixOf(named) + *secret));
+      report_->keys.insert(fmt::format("secret {} {}", hash.substr(0, 6), PrefixOf(named)));
     }
   }
 
@@ -227,7 +232,7 @@ void CheckEncryption(const Contents& contents, const CheckOptions& options, Repo
     configs += (configs.empty() ? "" : ", ") + document.path;
   }
   for (const KeyName& key : keys) {
-    report->keys.insert(fmt::format("k8s:enc:{}:{}:{}:", key.provider, key.version, key.name));
+    report->keys.insert({PrefixOf(key), text::HiddenPrefix(PrefixOf(key))});
   }
   for (const std::string& prefix : options.value_prefixes) {
     const std::optional<KeyName> needed = ParsePrefix(prefix);

@@ -95,7 +95,7 @@ absl::Status ReadRows(const bolt::ReadTx& tx, Examination* out) {
     PrefixKeys& keys = prefixes[TopPrefix(kv.key)];
     ++keys.all;
     keys.leased += kv.lease != 0 ? 1 : 0;
-    text::AddEncryptionPrefix(kv.value, &out->encryptions);
+    text::AddEncryptionPrefix(kv.key, kv.value, &out->encryptions);
   }
   CountPrefixes(prefixes, out);
   return absl::OkStatus();

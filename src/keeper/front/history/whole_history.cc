@@ -104,8 +104,13 @@ absl::StatusOr<HistoryResult> WholeHistory(const Context& context, const Backups
 
     absl::StatusOr<HistoryResult> earlier = History(context, backups, request, timelines[i]);
     if (!earlier.ok() && !absl::IsNotFound(earlier.status())) {
-      context.messages.Warn(fmt::format("the earlier timeline {} is left out: {}",
-                                        timelines[i].Name(), base::Message(earlier.status())));
+      if (!full) {
+        return base::Annotate(earlier.status(),
+                              fmt::format("cannot read the earlier timeline {} (`--timeline {}` "
+                                          "shows the newest one alone)",
+                                          timelines[i].Name(), timelines.back().Name()));
+      }
+      whole->more = true;  // beyond the limit in any case
     }
     if (!earlier.ok() || earlier->entries.empty()) continue;
     if (found > 0 && earlier->object != whole->object) continue;

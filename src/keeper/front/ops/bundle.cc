@@ -37,7 +37,7 @@ std::set<std::string> LiveEncryptions(const Context& context) {
       (*cluster)->any().Call(client::kRange, request, {.timeout = std::chrono::seconds(5)});
   if (!page.ok()) return unknown(client::ErrorText(page.status()));
 
-  for (const auto& kv : page->kvs()) text::AddEncryptionPrefix(kv.value(), &prefixes);
+  for (const auto& kv : page->kvs()) text::AddEncryptionPrefix(kv.key(), kv.value(), &prefixes);
   return prefixes;
 }
 

@@ -25,6 +25,7 @@
 #include "ops/drill_programs.h"
 #include "ops/host.h"
 #include "ops/live_state.h"
+#include "ops/replaced_secrets.h"
 #include "repository/drill_results.h"
 #include "repository/kit_drills.h"
 #include "repository/writer.h"
@@ -84,7 +85,7 @@ absl::StatusOr<std::string> ReadReport(const Context& context, const Backups& ba
 // snapshot has been read back.
 agent::SetUp SetUpOfDrill(const Context& context, const Backups& backups,
                           const drill::Report& report, const catalog::Object& snapshot) {
-  agent::SetUp tested = agent::SetUpOfSnapshot(snapshot);
+  agent::SetUp tested = agent::SetUpOfSnapshot(backups.inventory(), snapshot);
   if (report.server_started) tested.insert(agent::kServerStarted);
   if (report.api_server_started) tested.insert(agent::kApiServerStarted);
   std::vector<repository::BadCopy> bad;
@@ -299,12 +300,13 @@ absl::StatusOr<DrillResult> Drill(const Context& context, const DrillRequest& re
   const auto picked = restore::PickBundle(inventory, ThisHostOf(context));
   const std::vector<catalog::HostBundles> hosts = restore::HostsNewestFirst(inventory);
   if (!hosts.empty()) {
+    const ChosenSecrets secrets = ChooseSecrets(context, backups, fetcher, point);
     restore::HostBundle files =
-        restore::ReadHostBundle(fetcher, picked.ok() ? picked->host : hosts.front(), point);
+        ReadBundleWith(secrets, fetcher, picked.ok() ? picked->host : hosts.front(), point);
     // The host of an external etcd member has no encryption configuration.
     const bool keyless = FindBundle(inventory, files.name)->encryptions->size() == 1;
     for (size_t i = 0; keyless && !files.undecryptable.empty() && i < hosts.size(); ++i) {
-      restore::HostBundle other = restore::ReadHostBundle(fetcher, hosts[i], point);
+      restore::HostBundle other = ReadBundleWith(secrets, fetcher, hosts[i], point);
       if (other.unread.empty() && other.undecryptable.empty()) files = std::move(other);
     }
     ASSIGN_OR_RETURN(options.bundle_tar, fetcher.FetchBytes(*FindBundle(inventory, files.name)));

@@ -311,8 +311,7 @@ absl::StatusOr<catalog::RestorePoint> SettleLatest(const Context& context, const
     return PointOrFailure(catalog::Find(inventory, revision, timeline), inventory, revision,
                           timeline);
   };
-  if (unproven != Unproven::kSkip)
-    RETURN_IF_ERROR(CheckNothingLostFollows(context, backups, point));
+  RETURN_IF_ERROR(CheckNothingLostFollows(context, backups, point));
   if (const int64_t newest = NewestDelivered(context, backups, point); newest < point.revision) {
     ASSIGN_OR_RETURN(point, plan(newest));
   }

@@ -21,6 +21,7 @@
 #include "ops/live_state.h"
 #include "ops/recover_stores.h"
 #include "ops/remains.h"
+#include "ops/replaced_secrets.h"
 #include "ops/survey.h"
 #include "recover/endpoints.h"
 #include "restore/database.h"
@@ -88,10 +89,11 @@ void NoteUnseenHosts(const Context& context, const std::vector<std::string>& nam
 
 std::vector<restore::HostBundle> BundlesForPoint(repository::Fetcher& fetcher,
                                                  const Backups& backups,
-                                                 const catalog::RestorePoint& point) {
+                                                 const catalog::RestorePoint& point,
+                                                 const ChosenSecrets& secrets) {
   std::vector<restore::HostBundle> chosen;
   for (const catalog::HostBundles& host : restore::HostsNewestFirst(backups.inventory()))
-    chosen.push_back(restore::ReadHostBundle(fetcher, host, point));
+    chosen.push_back(ReadBundleWith(secrets, fetcher, host, point));
   return chosen;
 }
 
@@ -124,7 +126,7 @@ absl::StatusOr<std::vector<recover::RunbookStep>> ReplacementSteps(
   if (backups.ok()) {
     RecordingFetcher fetcher(context, *backups);
     const catalog::Object no_values;
-    particulars.bundles = BundlesForPoint(fetcher, *backups, {.base = &no_values});
+    particulars.bundles = BundlesForPoint(fetcher, *backups, {.base = &no_values}, {});
   }
   RETURN_IF_ERROR(
       recover::Assume(AssumptionsOf(context, request, particulars.bundles, listed), &plan));
@@ -209,8 +211,9 @@ absl::StatusOr<std::vector<cluster::Member>> MembersOfPlan(
 // What the bundles cannot decrypt, a line each; warns of it.
 std::vector<std::string> CheckDecryption(Messages& messages,
                                          const std::vector<restore::HostBundle>& bundles,
-                                         const catalog::Object& snapshot) {
-  std::vector<std::string> lacks;
+                                         const catalog::Object& snapshot,
+                                         const ChosenSecrets& secrets) {
+  std::vector<std::string> lacks = secrets.lacks;
   for (const restore::HostBundle& one : bundles) {
     for (const std::string& what : one.undecryptable)
       lacks.push_back(fmt::format("{}: {}", one.origin, what));
@@ -262,6 +265,7 @@ absl::StatusOr<recover::Recovery> MakeRecovery(const Context& context, const Pla
     loss = restore::CountLoss(inventory, point, {});
   }
 
+  const ChosenSecrets secrets = ChooseSecrets(context, backups, fetcher, point);
   recover::Recovery recovery{
       .particulars = {.access = RunbookAccess(context, point),
                       .restoration = {.cluster = context.cluster.name,
@@ -272,7 +276,7 @@ absl::StatusOr<recover::Recovery> MakeRecovery(const Context& context, const Pla
                                           restore::NewToken(context.env.clock, context.env.random),
                                       .initial_cluster = restore::InitialCluster(members),
                                       .state = point.expected.contested ? point.expected.state : 0},
-                      .bundles = BundlesForPoint(fetcher, backups, point)},
+                      .bundles = BundlesForPoint(fetcher, backups, point, secrets)},
       .seen = point.seen.to,
       .snapshot_time = point.base->last_seen.to,
       .loss = loss,
@@ -292,7 +296,8 @@ absl::StatusOr<recover::Recovery> MakeRecovery(const Context& context, const Pla
   };
   if (!is_used(""))
     std::erase_if(bundles, [&](const auto& bundle) { return !is_used(bundle.name); });
-  recovery.particulars.undecryptable = CheckDecryption(context.messages, bundles, *point.base);
+  recovery.particulars.undecryptable =
+      CheckDecryption(context.messages, bundles, *point.base, secrets);
   return recovery;
 }
 

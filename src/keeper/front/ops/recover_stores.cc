@@ -22,9 +22,12 @@
 #include "mvcc/key_value.h"
 #include "ops/import.h"
 #include "ops/remains.h"
+#include "ops/replaced_secrets.h"
 #include "ops/survey.h"
 #include "provision/store_access.h"
+#include "recover/secrets.h"
 #include "restore/host_bundles.h"
+#include "text/encryption_prefix.h"
 #include "text/escape.h"
 
 namespace ops {
@@ -130,6 +133,38 @@ absl::StatusOr<recover::FileSet> FetchBundleFiles(repository::Fetcher& fetcher,
                                                   const catalog::Object& object) {
   ASSIGN_OR_RETURN(const std::string tar, fetcher.FetchBytes(object));
   return recover::FilesOfTar(tar);
+}
+
+// Each once, by its name.
+catalog::KeyNames KeyPrefixesOf(const catalog::Object& bundle) {
+  catalog::KeyNames prefixes = *bundle.encryptions;
+  for (const std::string& entry : *bundle.encryptions) {
+    prefixes.erase(text::HiddenPrefix(entry));
+    if (text::EncryptionPrefixOf(entry).empty()) prefixes.erase(entry);
+  }
+  return prefixes;
+}
+
+// Returns what stays unreadable, which the plan also warns of.
+absl::StatusOr<std::vector<std::string>> UseSecretsOfPoint(const Context& context,
+                                                           const Backups& backups,
+                                                           const catalog::RestorePoint& point,
+                                                           recover::Plan* plan) {
+  std::vector<std::string> in_place;
+  for (const recover::Member& member : plan->members) {
+    if (!member.setup.api_server.has_value()) continue;
+    ASSIGN_OR_RETURN(in_place.emplace_back(), recover::TarOf(member.files));
+  }
+  if (in_place.empty()) return std::vector<std::string>();
+  RecordingFetcher fetcher(context, backups);
+  const ChosenSecrets chosen = ChooseSecrets(context, backups, fetcher, point, in_place);
+  for (const auto& [key, choice] : chosen.by_key) {
+    ASSIGN_OR_RETURN(const recover::FileSet files, recover::FilesOfTar(choice.tar));
+    RETURN_IF_ERROR(recover::UseSecretsOf(files, key, plan));
+  }
+  for (const std::string& what : chosen.lacks)
+    plan->warnings.push_back("restored values cannot be decrypted: " + what);
+  return chosen.lacks;
 }
 
 // A bundle that an earlier release took while the control plane was stopped lacks manifests.
@@ -398,17 +433,24 @@ absl::Status RecoveryPoint::AddKeys(recover::Plan* plan) const {
     auto files = FetchBundleFiles(fetcher, object);
     if (!files.ok()) continue;
     if (rolls_back_ && bundles.empty()) {
-      needed.insert(object.encryptions->begin(), object.encryptions->end());
+      needed.merge(KeyPrefixesOf(object));
     }
     bundles.push_back(*std::move(files));
     if (bundles.size() == kBundlesTriedMax) break;
   }
-  needed.erase(std::string(catalog::kNoEncryption));
   recover::AddDecryptionKeys(needed, bundles, plan);
+  ASSIGN_OR_RETURN(const std::vector<std::string> lacks,
+                   UseSecretsOfPoint(context_, backups_, *point_, plan));
   // A cluster that is down gains from a restore even if some values stay unreadable.
   const capture::ClusterView view = recover::ViewOf(seen_, recover::RosterOf(seen_, {}));
   if (!rolls_back_ || !std::holds_alternative<capture::Quorate>(view.state))
     return absl::OkStatus();
+  if (!lacks.empty()) {
+    return Failure(kUnsafe,
+                   fmt::format("the restored values could not all be decrypted ({}): "
+                               "choose another point, or stop the members to roll back anyway",
+                               lacks.front()));
+  }
   return WithExit(kUnsafe, recover::CheckDecrypts(*point_->base->encryptions, *plan));
 }
 

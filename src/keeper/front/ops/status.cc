@@ -9,9 +9,11 @@
 #include "base/status.h"
 #include "base/time_text.h"
 #include "ops/command_target.h"
+#include "ops/live_state.h"
 #include "ops/point.h"
 #include "ops/retire.h"
 #include "ops/setup_records.h"
+#include "protocol/client.h"
 
 namespace ops {
 namespace {
@@ -80,6 +82,26 @@ std::string CommandFor(const Context& context, const catalog::Risk& risk) {
   return line + comment;
 }
 
+// The verdict allows an idle cluster an old restore point, since its revision is in the stores. A
+// daemon would notice other data or users at that revision. Without one, they are compared here.
+void CompareIdleCluster(const Context& context, const Backups& backups, base::Duration read_in,
+                        StatusResult* status) {
+  agent::Verdict& verdict = status->verdict;
+  if (!verdict.Protected() || verdict.by_keepers || !status->stores.timeline.has_value() ||
+      verdict.rpo <= agent::RpoLimit(context.cluster.policy) + read_in ||
+      protocol::DaemonListens(context.config.state_dir) ||
+      HasBackedUpState(context, backups.inventory(), *status->stores.timeline,
+                       status->stores.restorable_revision)) {
+    return;
+  }
+  verdict.restore_point_overdue = true;
+  verdict.risks.push_back(
+      {catalog::RiskKind::kRestorePointOverdue,
+       "the cluster has the backed-up revision, but may have other data or users",
+       "is the daemon running? Start it, or run",
+       {catalog::Remedy::kBackup}});
+}
+
 }  // namespace
 
 agent::StateFile SavedState(repository::Environment env, const config::Config& config,
@@ -120,6 +142,7 @@ StatusResult Status(const Context& context, const Backups& backups, agent::Store
                       .retention_every = cluster.retention.every,
                       .retention = saved.retention,
                       .now = now};
+  CompareIdleCluster(context, backups, read_in, &result);
   if (result.stores.last_good.has_value()) {
     result.restore_last_good = RestoreCommandFor(context, *result.stores.last_good);
   }

@@ -149,4 +149,9 @@ absl::StatusOr<std::optional<agent::BundleResult>> OwnOrRequestBundle(const Call
   return result;
 }
 
+bool DaemonListens(const std::string& state_dir) {
+  const net::Interrupt never;
+  return ConnectToDaemon(state_dir, never).ok();
+}
+
 }  // namespace protocol

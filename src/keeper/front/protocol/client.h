@@ -33,4 +33,7 @@ absl::StatusOr<std::optional<agent::BundleResult>> OwnOrRequestBundle(const Call
                                                                       TryToOwn try_to_own,
                                                                       base::Duration timeout);
 
+// Whether a daemon of this state directory accepts connections.
+bool DaemonListens(const std::string& state_dir);
+
 }  // namespace protocol

@@ -75,6 +75,29 @@ absl::Status CheckKmsNames(const EncryptionRules& rules) {
   return absl::OkStatus();
 }
 
+// Calls `visit(keys, is_it)` for each provider's list of keys. `is_it(key)` has that prefix.
+template <typename Visit>
+void ForEachKeyList(EncryptionRules& rules, const std::string& prefix, Visit visit) {
+  for (EncryptionRule& rule : rules) {
+    for (json& provider : rule.providers) {
+      for (const std::string type : {"aescbc", "aesgcm", "secretbox"}) {
+        if (kube::ListAt(provider, type + ".keys").empty()) continue;
+        visit(provider[type]["keys"], [&](const json& key) {
+          return prefix == "k8s:enc:" + type + ":v1:" + kube::TextAt(key, "name") + ":";
+        });
+      }
+    }
+  }
+}
+
+absl::StatusOr<std::string> WithRules(const std::string& config, const EncryptionRules& rules) {
+  ASSIGN_OR_RETURN(json document, ParseDocument(config));
+  document["resources"] = json::array();
+  for (const EncryptionRule& rule : rules)
+    document["resources"].push_back({{"resources", rule.resources}, {"providers", rule.providers}});
+  return DocumentText(document, config);
+}
+
 absl::StatusOr<std::string> MergeRules(const std::string& config, const std::string& earlier,
                                        absl::FunctionRef<bool(const json&)> wanted) {
   ASSIGN_OR_RETURN(const EncryptionRules before, RulesOf(config));
@@ -97,11 +120,7 @@ absl::StatusOr<std::string> MergeRules(const std::string& config, const std::str
   }
   if (ours == before) return config;
   RETURN_IF_ERROR(CheckKmsNames(ours));
-  ASSIGN_OR_RETURN(json document, ParseDocument(config));
-  document["resources"] = json::array();
-  for (const EncryptionRule& rule : ours)
-    document["resources"].push_back({{"resources", rule.resources}, {"providers", rule.providers}});
-  return DocumentText(document, config);
+  return WithRules(config, ours);
 }
 
 std::set<std::string> KeysOfRules(const EncryptionRules& rules) {
@@ -126,6 +145,36 @@ absl::StatusOr<std::string> WithProvidersOf(const std::string& config, const std
 
 absl::StatusOr<std::string> WithPlainTextOf(const std::string& config, const std::string& earlier) {
   return MergeRules(config, earlier, [](const json& one) { return one.contains("identity"); });
+}
+
+absl::StatusOr<std::string> WithSecretsOf(const std::string& config, const std::string& earlier,
+                                          const std::string& prefix) {
+  ASSIGN_OR_RETURN(EncryptionRules ours, RulesOf(config));
+  ASSIGN_OR_RETURN(EncryptionRules theirs, RulesOf(earlier));
+  const auto keys_in = [&](EncryptionRules& rules) {
+    std::vector<json> found;
+    ForEachKeyList(rules, prefix, [&](const json& keys, const auto& is_it) {
+      for (const json& key : keys) {
+        if (is_it(key) && std::ranges::count(found, key) == 0) found.push_back(key);
+      }
+    });
+    return found;
+  };
+  const std::vector<json> wanted = keys_in(theirs), present = keys_in(ours);
+  if (wanted.empty()) return absl::InvalidArgumentError("no API server had a secret for " + prefix);
+  if (present.empty() || present == wanted) return config;
+  ForEachKeyList(ours, prefix, [&](json& keys, const auto& is_it) {
+    json changed = json::array();
+    for (const json& key : keys) {
+      if (!is_it(key)) {
+        changed.push_back(key);
+      } else if (std::none_of(changed.begin(), changed.end(), is_it)) {
+        for (const json& one : wanted) changed.push_back(one);
+      }
+    }
+    keys = std::move(changed);
+  });
+  return WithRules(config, ours);
 }
 
 bool HasKeysOf(const std::string& config, const std::string& other) {

@@ -11,6 +11,7 @@
 #include "bundle/check.h"
 #include "config/units.h"
 #include "recover/encryption.h"
+#include "recover/secrets.h"
 #include "recover/terms.h"
 #include "restore/members.h"
 
@@ -561,6 +562,25 @@ absl::Status AllowPlainText(const FileSet& then, Plan* plan) {
         fmt::format("{}: {} gets the provider `identity`, since restored values may be in plain "
                     "text: rewrite them, and remove it again",
                     member.seat.name, path));
+  }
+  plan->steps = StepsOf(*plan);
+  return absl::OkStatus();
+}
+
+absl::Status UseSecretsOf(const FileSet& files, const std::string& prefix, Plan* plan) {
+  const std::string theirs =
+      ContentOf(files, SetupOf(files).api_server.value_or(ApiServer()).encryption_config);
+  for (Member& member : plan->members) {
+    const std::string path = member.setup.api_server.value_or(ApiServer()).encryption_config;
+    if (!member.files.contains(path)) continue;
+    const std::string config = ContentOf(member.files, path);
+    const auto changed = WithSecretsOf(config, theirs, prefix);
+    if (!changed.ok()) return base::Annotate(changed.status(), member.seat.name + ": " + path);
+    if (*changed == config) continue;
+    Rewrite(path, *changed, &member);
+    plan->warnings.push_back(
+        fmt::format("{}: {} gets another secret for `{}`, since the restored values need that one",
+                    member.seat.name, path, prefix));
   }
   plan->steps = StepsOf(*plan);
   return absl::OkStatus();

@@ -210,7 +210,7 @@ class Drill {
     const auto count = [&](std::string_view key, std::string_view value) {
       ++counts[std::string(capture::TopPrefix(key))];
       ++keys;
-      text::AddEncryptionPrefix(value, &encryptions_);
+      text::AddEncryptionPrefix(key, value, &encryptions_);
       if (const auto known = unseen_keys_.find(key); known != unseen_keys_.end())
         unseen_keys_.erase(known);
     };
@@ -349,10 +349,12 @@ class Drill {
     std::set<std::string> wrong;
     uint64_t values = 0;
     RETURN_IF_ERROR(VisitKeys([&](std::string_view key, std::string_view value) {
-      if (value.starts_with("k8s:enc:kms:") || !absl::IsPermissionDenied(try_keys(key, value)))
+      if (text::RecordedPrefixOf(key, value).empty() || value.starts_with("k8s:enc:kms:") ||
+          !absl::IsPermissionDenied(try_keys(key, value))) {
         return;
+      }
       ++values;
-      text::AddEncryptionPrefix(value, &wrong);
+      text::AddEncryptionPrefix(key, value, &wrong);
     }));
     if (values == 0) return absl::OkStatus();
     return base::MakeStatus(absl::StatusCode::kDataLoss,

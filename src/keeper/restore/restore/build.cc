@@ -67,13 +67,16 @@ class Builder {
     built_.storage_version = *materials.base.storage_version;
     built_.unproven = check == Check::kNone;
     total_bytes_ = materials.base.plain_bytes;
-    uint64_t rights = materials.rights;
+    // A revert lowers the number.
+    const auto differ = [&](uint64_t rights) {
+      return rights != 0 && materials.base.rights != 0 && rights != materials.base.rights;
+    };
+    built_.rights_changed = differ(materials.rights);
     for (const catalog::Object& segment : materials.segments) {
       built_.segments += std::max(1U, segment.segments);
       total_bytes_ += segment.plain_bytes;
-      rights = std::max(rights, segment.rights);
+      built_.rights_changed = built_.rights_changed || differ(segment.rights);
     }
-    built_.rights_changed = materials.base.rights != 0 && rights > materials.base.rights;
   }
 
   absl::StatusOr<BuiltDb> Run() {
@@ -557,8 +560,8 @@ absl::Status CheckFitToServe(const BuiltDb& built) {
   if (!built.rights_changed) return absl::OkStatus();
   return kUnproven.On(base::MakeStatus(
       absl::StatusCode::kFailedPrecondition,
-      "users or roles changed after the snapshot {}, and revision {} would come back with the old "
-      "ones: add --unproven, and repeat those changes before clients connect",
+      "users or roles changed between the snapshot {} and revision {}, which would get the "
+      "snapshot's: add --unproven, and repeat those changes before clients connect",
       built.base, built.bounds.revision));
 }
 

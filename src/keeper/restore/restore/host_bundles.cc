@@ -7,6 +7,7 @@
 
 #include "base/status.h"
 #include "catalog/breaks.h"
+#include "catalog/bundle_order.h"
 #include "catalog/timetable.h"
 #include "catalog/windows.h"
 #include "restore/members.h"
@@ -20,7 +21,7 @@ namespace {
 bool MayHaveSucceeded(const catalog::Object& first, const catalog::Object& last) {
   return !first.programs->empty() && !first.programs->contains(std::string(catalog::kNoProgram)) &&
          *first.writer != *last.writer && *first.host == *last.host &&
-         first.last_seen.to > last.last_seen.to;
+         catalog::PlaceInOrder(first) > catalog::PlaceInOrder(last);
 }
 
 }  // namespace
@@ -28,7 +29,7 @@ bool MayHaveSucceeded(const catalog::Object& first, const catalog::Object& last)
 std::vector<catalog::HostBundles> HostsNewestFirst(const catalog::Inventory& inventory) {
   std::vector<catalog::HostBundles> hosts = catalog::BundlesByHost(inventory);
   std::ranges::stable_sort(hosts, std::greater<>(), [](const catalog::HostBundles& host) {
-    return host.all.back()->last_seen.to;
+    return catalog::PlaceInOrder(*host.all.back());
   });
   return hosts;
 }

@@ -189,6 +189,20 @@ TEST_F(HistoriesTest, ARestoreAsksIfUsersOrRolesHadChanged) {
   EXPECT_OK(Restore(Planned(2), {.data_dir = "/out", .unproven = true}));
 }
 
+TEST_F(HistoriesTest, ARestoreAsksIfARevertHasUndoneAChangeOfUsers) {
+  inventory_.objects[0].rights = Add(1, "a", 0).rights = 6;
+  Add(1, "ab", 1).rights = 4;
+  EXPECT_OK(Restore(Planned(1), {.data_dir = "/before"}));
+  EXPECT_TRUE(IsUnproven(Restore(Planned(2), {.data_dir = "/out"}).status()));
+
+  // A head with the lower number counts only if it came after the snapshot.
+  const catalog::Time taken = inventory_.objects[0].last_seen.to;
+  inventory_.rights[kTimeline] = {bounds_.revision + 1, 4, taken};
+  EXPECT_OK(Restore(Planned(1), {.data_dir = "/stale"}));
+  inventory_.rights[kTimeline].since = taken + std::chrono::hours(1'000'000);
+  EXPECT_TRUE(IsUnproven(Restore(Planned(1), {.data_dir = "/out"}).status()));
+}
+
 TEST_F(HistoriesTest, ARestoreAsksAlsoIfNoKeyWasWrittenAfterUsersOrRolesChanged) {
   inventory_.objects[0].rights = Add(1, "ab", 0).rights = 4;
   const catalog::Time changed = std::chrono::hours(1'000'000);

@@ -32,17 +32,29 @@ TEST(EncryptionPrefix, ANameKeepsItsColons) {
 TEST(EncryptionPrefix, NoncesThatLookLikeTextAddNoKeys) {
   std::set<std::string> prefixes;
   for (const char* nonce : {"a:", "b:", "", "c:"}) {
-    AddEncryptionPrefix(kK3sBox + Ciphertext(nonce), &prefixes);
+    AddEncryptionPrefix("/registry/secrets/a/b", kK3sBox + Ciphertext(nonce), &prefixes);
   }
-  AddEncryptionPrefix(kK3sCbc + Ciphertext(), &prefixes);
-  AddEncryptionPrefix("plain", &prefixes);
+  AddEncryptionPrefix("/registry/secrets/a/b", kK3sCbc + Ciphertext(), &prefixes);
+  AddEncryptionPrefix("/registry/secrets/a/b", "plain", &prefixes);
   EXPECT_THAT(prefixes, testing::ElementsAre(kK3sCbc, kK3sBox));
+}
+
+TEST(EncryptionPrefix, NoTextOfAnotherProgramsValueIsRecorded) {
+  EXPECT_EQ(RecordedPrefixOf("/registry/a/b", "k8s:enc:user:hunter2:more:" + Ciphertext()), "");
+  EXPECT_EQ(RecordedPrefixOf("/app", "k8s:enc:aesgcm:v1:hunter2:" + std::string(48, 'y')), "");
+  // An API server may have any prefix.
+  const std::string hidden = RecordedPrefixOf("/other/secrets/a/b", kK3sCbc + Ciphertext());
+  EXPECT_EQ(hidden, HiddenPrefix(kK3sCbc));
+  EXPECT_EQ(hidden.find("aescbckey"), std::string::npos);
+  EXPECT_TRUE(NameSameKey(hidden, kK3sCbc));
+  EXPECT_FALSE(NameSameKey(hidden, "k8s:enc:aescbc:v1:aescbckey-2026-12-10T22:55:38Z:"));
 }
 
 TEST(EncryptionPrefix, TheSetIsBounded) {
   std::set<std::string> prefixes;
   for (int i = 0; i < 300; ++i) {
-    AddEncryptionPrefix("k8s:enc:aesgcm:v1:k" + std::to_string(i) + ":", &prefixes);
+    AddEncryptionPrefix("/registry/secrets/a/b", "k8s:enc:aesgcm:v1:k" + std::to_string(i) + ":",
+                        &prefixes);
   }
   EXPECT_EQ(prefixes.size(), 256u);
 }

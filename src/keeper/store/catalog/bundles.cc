@@ -8,6 +8,7 @@
 #include <iterator>
 #include <tuple>
 
+#include "catalog/bundle_order.h"
 #include "catalog/coverage.h"
 #include "catalog/timetable.h"
 
@@ -38,7 +39,7 @@ bool TakesPlaceOf(const Object& first, const HostBundles& earlier) {
   const bool lost_program =
       !first.programs->contains(std::string(kNoProgram)) && !LostPrograms(first, last).empty();
   return !first.host->empty() && *first.host == *last.host &&
-         DateOfBundle(last) <= DateOfBundle(first) &&
+         PlaceInOrder(last) <= PlaceInOrder(first) &&
          (first.plain_sha256 == last.plain_sha256 || !first.strain.empty() || lost_program ||
           !earlier.Whole(&last));
 }
@@ -120,14 +121,14 @@ std::vector<HostBundles> BundlesByHost(const Inventory& inventory) {
     writers.push_back(std::move(writer));
   }
   std::ranges::stable_sort(writers, {},
-                           [](const HostBundles& one) { return DateOfBundle(*one.all.front()); });
+                           [](const HostBundles& one) { return PlaceInOrder(*one.all.front()); });
 
   std::vector<HostBundles> hosts;
   for (const HostBundles& writer : writers) {
     HostBundles* host = nullptr;
     for (HostBundles& earlier : hosts) {
       if (!TakesPlaceOf(*writer.all.front(), earlier)) continue;
-      if (host == nullptr || DateOfBundle(*earlier.all.back()) > DateOfBundle(*host->all.back()))
+      if (host == nullptr || PlaceInOrder(*earlier.all.back()) > PlaceInOrder(*host->all.back()))
         host = &earlier;
     }
     if (host == nullptr) host = &hosts.emplace_back();

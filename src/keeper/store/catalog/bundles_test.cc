@@ -21,6 +21,12 @@ TEST(Bundles, TheLastThatWasTakenIsTheNewestWhateverItsTimelineAndItsDate) {
   EXPECT_EQ(ChosenOf(inventory), "Z-1800000002");
 }
 
+TEST(Bundles, ThoseOfANewStateDirectoryFollowOneThatAClockDatedAhead) {
+  Inventory inventory = Of({Bundle("Z-4000000000", 86'400, {}), Bundle("Z-4000000001", 60, {})});
+  inventory.objects[1].writer = "a new state directory";
+  EXPECT_EQ(ChosenOf(inventory), "Z-4000000001");
+}
+
 TEST(Bundles, AProgramThatIsLostWithTheStateDirectoryIsMissed) {
   Inventory inventory = Of({Bundle("whole", 0, {}), Bundle("later", 60, {})});
   inventory.objects[0].programs = {"etcd", "kube-scheduler"};

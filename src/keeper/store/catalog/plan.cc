@@ -6,6 +6,7 @@
 #include "base/check.h"
 #include "base/status.h"
 #include "catalog/recordings.h"
+#include "catalog/rights.h"
 #include "catalog/timetable.h"
 
 namespace catalog {
@@ -116,24 +117,58 @@ const Object* BaseOf(const View& view, int64_t revision) {
   return earlier != nullptr ? earlier : any;
 }
 
+// Those of the first snapshot with other ones, if they may have been in force at `time` already.
+std::optional<uint64_t> UndatedRightsAt(const View& view, const Object& base, Time time) {
+  const Object* next = nullptr;
+  for (const Object& o : view.inventory.objects) {
+    if (o.kind != Kind::kFull || o.timeline != view.timeline || o.rights == 0 ||
+        o.rights == base.rights || SeenOf(o).from <= time) {
+      continue;
+    }
+    if (next == nullptr || SeenOf(o).from < SeenOf(*next).from) next = &o;
+  }
+  if (next == nullptr || !FollowsUndatedRights(*next)) return std::nullopt;
+  const auto confirms = [&](const Object& o) {
+    return o.timeline == view.timeline && o.rights == base.rights && time <= SeenOf(o).to &&
+           SeenOf(o).to <= SeenOf(*next).from;
+  };
+  if (std::ranges::any_of(view.inventory.objects, confirms)) return std::nullopt;
+  return next->rights;
+}
+
+// Those of the last snapshot at or below the revision; 0: unknown.
+uint64_t RightsBelow(const View& view, int64_t revision) {
+  uint64_t rights = 0;
+  for (const Object* full : view.parts.fulls) {
+    if (full->last_revision <= revision) rights = full->rights;
+  }
+  return rights;
+}
+
 // Users and roles change without a revision, so no segment need show it.
 uint64_t RightsAt(const View& view, const RestorePoint& point) {
-  uint64_t rights = 0;
+  if (point.base_is_above) return RightsBelow(view, point.revision);
+  const Object& base = *point.base;
+  uint64_t rights = base.rights;
   const auto consider = [&](const RightsSeen& seen) {
-    if (point.base->last_revision <= seen.revision && seen.revision <= point.revision &&
+    // A lower number is from before the snapshot, or shows a revert after it.
+    const bool follows = seen.rights > base.rights || seen.since > SeenOf(base).to;
+    if (follows && seen.rights != 0 && seen.rights != base.rights &&
+        base.last_revision <= seen.revision && seen.revision <= point.revision &&
         seen.since <= view.as_of.value_or(Time::max())) {
-      rights = std::max(rights, seen.rights);
+      rights = seen.rights;
     }
   };
   for (const Object& o : view.inventory.objects) {
     // An earlier snapshot has a higher number only if the cluster was reverted since.
-    const bool earlier = o.writer == point.base->writer && SeenOf(o).to < SeenOf(*point.base).from;
+    const bool earlier = o.writer == base.writer && SeenOf(o).to < SeenOf(base).from;
     if (o.kind == Kind::kFull && o.timeline == view.timeline && !earlier)
       consider({o.last_revision, o.rights, SeenOf(o).from});
   }
   const auto head = view.inventory.rights.find(view.timeline);
   if (head != view.inventory.rights.end()) consider(head->second);
-  return rights;
+  if (rights != base.rights || !view.as_of.has_value()) return rights;
+  return UndatedRightsAt(view, base, *view.as_of).value_or(rights);
 }
 
 // `revision` lies in a window.

@@ -22,6 +22,7 @@
 #include "catalog/plan.h"
 #include "catalog/recordings.h"
 #include "catalog/rollup.h"
+#include "catalog/secrets.h"
 #include "catalog/timetable.h"
 #include "catalog/windows.h"
 
@@ -411,11 +412,20 @@ void Retainer::KeepBundles(const HostBundles& host, const Dating& date_of) {
   for (const Object* bundle : host.all) {
     if (date_of(*bundle) > oldest_) Keep(bundle, "in force during the recovery window");
   }
+  KeyNames in_use;
   for (const Object& point : inventory_.objects) {
     const bool restores =
         point.kind == Kind::kFull || (point.kind == Kind::kSegment && point.pinned);
     if (!restores || !IsKept(&point)) continue;
     keep_for(*point.encryptions, date_of(point), "belongs to a point that is kept");
+    in_use.insert(point.encryptions->begin(), point.encryptions->end());
+  }
+  // No record says which secret of that name the values need.
+  for (const std::string& secret : ReplacedSecrets(host)) {
+    const auto last = std::find_if(host.all.rbegin(), host.all.rend(), [&](const Object* bundle) {
+      return bundle->encryptions->contains(secret);
+    });
+    if (KeysNotIn(**last, in_use) != in_use) Keep(*last, "has another secret of a key in use");
   }
   if (!WindowHasUnrecordedKeys()) return;
   KeyNames known;
@@ -488,8 +498,11 @@ void Retainer::Thin(const Branch& branch) {
     if (InWindow(branch, *full)) newest[period_of(*full)] = full;
     if (InWindow(branch, *full) || IsKept(full)) sound.insert(full);
   }
+  uint64_t rights = 0;
   for (const Object* full : branch.parts.fulls) {
+    const uint64_t before = std::exchange(rights, full->rights);
     if (!InWindow(branch, *full)) continue;
+    if (before != 0 && rights != 0 && rights != before) Keep(full, "has other users or roles");
     const std::string why = ReasonToStay(branch, *full, newest[period_of(*full)] == full, sound);
     if (!why.empty()) {
       Keep(full, why);

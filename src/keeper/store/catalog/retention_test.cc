@@ -140,6 +140,13 @@ TEST(Retention, ThinsFullsInTheWindowToHourly) {
   for (const Deletion& deletion : plan.deletions) EXPECT_THAT(deletion.why, HasSubstr("thinned"));
 }
 
+TEST(Retention, DoesNotThinAFullThatDatesAChangeOfUsers) {
+  Inventory inventory = Thinnable();
+  for (size_t i = 0; i < inventory.objects.size(); ++i) inventory.objects[i].rights = i < 4 ? 2 : 4;
+  const RetentionPlan plan = Retain(At(kMonday + 4 * kHour), inventory, {.window = hours(24)});
+  EXPECT_EQ(WhyKept(plan, inventory.objects[4].name), "has other users or roles");
+}
+
 TEST(Retention, DoesNotThinBeforeTheSegmentsAreVerified) {
   Inventory inventory = Thinnable();
   for (Object& object : inventory.objects) object.reread.reset();
@@ -340,6 +347,20 @@ TEST(Retention, KeepsABundleThatDecryptsEachKeptSnapshot) {
   EXPECT_THAT(Replacements(inventory, plan).Of(inventory.objects[3]),
               UnorderedElementsAre(&inventory.objects[2], &inventory.objects[4]));
   EXPECT_EQ(BundlesToTry(BundlesByHost(inventory)[0], {kKey2})[0]->name, "two again");
+}
+
+TEST(Retention, KeepsEachSecretOfAKeyThatIsInUse) {
+  const auto with = [](const std::string& hash) {
+    return KeyNames{kKey1, "secret " + hash + " " + kKey1};
+  };
+  Inventory inventory =
+      Of({Bundle("first", 0, with("a")), Bundle("again", kHour, with("a")),
+          Bundle("replaced", 2 * kHour, with("b")), Full(2, 2, kMonday + 4 * kHour)});
+  inventory.objects[3].encryptions = {kKey1};
+  EXPECT_THAT(Deleted(Retain(At(kMonday + kDay), inventory, {})), ElementsAre("first"));
+  inventory.objects[3].encryptions.clear();
+  EXPECT_THAT(Deleted(Retain(At(kMonday + kDay), inventory, {})),
+              UnorderedElementsAre("first", "again"));
 }
 
 TEST(Retention, KeepsEachDifferentBundleWhoseKeysWereNotRecorded) {

@@ -9,6 +9,7 @@
 #include "base/sha256.h"
 #include "base/status.h"
 #include "base/time_text.h"
+#include "ledger/decisions.h"
 #include "ledger/json.h"
 #include "ledger/log.h"
 #include "ledger/signed.h"
@@ -18,12 +19,26 @@ namespace {
 
 using nlohmann::json;
 
+constexpr int kFirstChunkStatement = 1;
+constexpr int kChunkStatement = 3;
+
 // What is signed of a chunk: the chain makes the last digest stand for all records before it, and
 // the folder keeps a chunk from being shown as another log's.
-std::string ChunkStatement(const Place& place, uint64_t first_seq, uint64_t last_seq,
+std::string ChunkStatement(int version, const Place& place, const SeqRange& range,
                            std::string_view last_sha256) {
-  return fmt::format("engram-keeper log chunk 1\n{}\n{} {}\n{}\n", place.Folder(), first_seq,
-                     last_seq, last_sha256);
+  return fmt::format("engram-keeper log chunk {}\n{}\n{} {}\n{}\n", version, place.Folder(),
+                     range.first, range.last, last_sha256);
+}
+
+absl::Status CheckChunkSignature(std::string_view line, const Place& place, const SeqRange& range,
+                                 const base::Digest& last,
+                                 const std::vector<vault::VerifyingKey>& trusted) {
+  const auto check = [&](int version) {
+    return CheckSignature(line, ChunkStatement(version, place, range, base::DigestToHex(last)),
+                          trusted);
+  };
+  const absl::Status checked = check(kChunkStatement);
+  return absl::IsDataLoss(checked) ? check(kFirstChunkStatement) : checked;
 }
 
 std::string HeadStatement(const Place& place, std::string_view line) {
@@ -51,8 +66,18 @@ std::optional<Place> Place::OfName(std::string_view name) {
 std::string EncodeChunk(const Place& place, uint64_t first_seq, uint64_t last_seq,
                         std::string_view lines, const std::string& last_sha256,
                         const vault::SigningKey& key) {
+  // A keeper of format 2 ignores the `format` of a record. Its checkpoints would cover records that
+  // it has not understood, and it would then delete them. It leaves alone what it cannot verify.
+  const bool of_this_format = lines.find(fmt::format(R"("format":{},)", kFormat)) != lines.npos;
+  const int version = of_this_format ? kChunkStatement : kFirstChunkStatement;
   return std::string(lines) +
-         SignatureLine(key, ChunkStatement(place, first_seq, last_seq, last_sha256));
+         SignatureLine(key, ChunkStatement(version, place, {first_seq, last_seq}, last_sha256));
+}
+
+std::string EncodeDecisions(const Place& place, const SeqRange& range, std::string_view lines,
+                            const std::string& last_sha256, const vault::SigningKey& key) {
+  return std::string(lines) +
+         SignatureLine(key, ChunkStatement(kFirstChunkStatement, place, range, last_sha256));
 }
 
 const base::Digest* KnownLines::Find(uint64_t seq) const {
@@ -111,8 +136,7 @@ absl::StatusOr<Chunk> DecodeChunk(const Place& place, std::string_view bytes, co
     }
     if (bytes.empty()) {  // the last one signs those before
       if (seq == range.first) return absl::DataLossError("it holds no records");
-      RETURN_IF_ERROR(CheckSignature(
-          *line, ChunkStatement(place, range.first, seq - 1, base::DigestToHex(last)), trusted));
+      RETURN_IF_ERROR(CheckChunkSignature(*line, place, {range.first, seq - 1}, last, trusted));
       if (seq - 1 == range.last) return chunk;
       return base::MakeStatus(absl::StatusCode::kDataLoss, "it ends with record {}", seq - 1);
     }
@@ -150,9 +174,7 @@ std::optional<base::Digest> SignedLastLine(const Place& place, std::string_view 
   }
   if (record.empty()) return std::nullopt;
   const base::Digest digest = base::Sha256({record.data(), record.size() + 1});
-  const std::string statement =
-      ChunkStatement(place, range.first, range.last, base::DigestToHex(digest));
-  if (!CheckSignature(signature, statement, trusted).ok()) return std::nullopt;
+  if (!CheckChunkSignature(signature, place, range, digest, trusted).ok()) return std::nullopt;
   return digest;
 }
 

@@ -12,6 +12,7 @@
 
 #include "base/status.h"
 #include "base/status_mark.h"
+#include "ledger/decisions.h"
 #include "ledger/heads.h"
 #include "ledger/local_log.h"
 #include "ledger/log.h"
@@ -203,7 +204,8 @@ struct LogWriter::State {
       return absl::OkStatus();
     }));
     for (const SeqRange& run : runs) {
-      ASSIGN_OR_RETURN(const std::string bytes, ChunkBytes(run));
+      ASSIGN_OR_RETURN(const LocalLog::Lines lines, local.Read(run));
+      const std::string bytes = EncodeDecisions(place, run, lines.bytes, lines.last_sha256, key);
       RETURN_IF_ERROR(PutOver(store, DecisionsName(place, run), bytes, deadline));
     }
     return absl::OkStatus();

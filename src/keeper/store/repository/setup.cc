@@ -8,6 +8,7 @@
 #include <utility>
 
 #include "base/bytes.h"
+#include "base/log.h"
 #include "base/status.h"
 #include "client/methods.h"
 #include "config/kit.h"
@@ -264,17 +265,14 @@ absl::Status ProbeSnapshot(client::Client& client) {
 absl::StatusOr<std::string> WriterId(Environment env, const std::string& state_dir) {
   RETURN_IF_ERROR(base::MakeDirectoriesDurably(env.files, state_dir, 0700));
   const std::string path = base::JoinPath(state_dir, "writer");
-  if (!base::Exists(env.files, path)) {
-    RETURN_IF_ERROR(base::WriteFileAtomically(env.files, path,
-                                              fmt::format("{:016x}\n", env.random.Next()), 0600));
+  if (base::Exists(env.files, path)) {
+    ASSIGN_OR_RETURN(std::string id, base::ReadFile(env.files, path));
+    if (!id.empty() && id.back() == '\n') id.pop_back();
+    if (uint64_t number = 0; base::ParseHex16(id, &number)) return id;
+    LOG_WARN("the writer's id is damaged: continuing as a new writer", {"path", path});
   }
-  ASSIGN_OR_RETURN(std::string id, base::ReadFile(env.files, path));
-  if (!id.empty() && id.back() == '\n') id.pop_back();
-  if (uint64_t number = 0; !base::ParseHex16(id, &number)) {
-    return base::MakeStatus(
-        absl::StatusCode::kDataLoss,
-        "{} does not hold a writer's id: remove it, so that a new writer begins", path);
-  }
+  const std::string id = fmt::format("{:016x}", env.random.Next());
+  RETURN_IF_ERROR(base::WriteFileAtomically(env.files, path, id + "\n", 0600));
   return id;
 }
 
