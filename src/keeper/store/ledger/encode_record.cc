@@ -154,10 +154,12 @@ struct FactWriter {
     return {"opened", std::move(out)};
   }
   std::pair<const char*, json> operator()(const Stored& f) const {
-    // A keeper of format 2 would drop the digests from checkpoints and roll-ups. It does not know
-    // this kind, and so deletes nothing.
-    const bool has_digests = f.object.run != 0 || f.object.state != 0;
-    return {has_digests ? "captured" : "stored", ObjectJson(f.object)};
+    // A keeper of format 2 would drop the digests and a drill's set-up from checkpoints and
+    // roll-ups, and might prune a bundle. It does not know this kind, and so deletes nothing.
+    const bool is_new = f.object.run != 0 || f.object.state != 0 ||
+                        f.object.kind == catalog::Kind::kDrill ||
+                        f.object.kind == catalog::Kind::kBundle;
+    return {is_new ? "captured" : "stored", ObjectJson(f.object)};
   }
   std::pair<const char*, json> operator()(const Copied& f) const {
     return {"copied", {{"name", f.name}, {"store", f.store}}};
