@@ -164,6 +164,8 @@ class FakeKube:
         namespace, parts = (parts[1], parts[2:]) if parts[0] == "namespaces" and len(parts) > 2 else ("", parts)
         if request.command == "POST":
             return self.create((parts[0], namespace, request.body["metadata"]["name"]), request.body)
+        if parts == ["namespaces"]:
+            return 200, {"kind": "NamespaceList", "metadata": {"resourceVersion": str(self.etcd.revision())}, "items": []}
         key = (parts[0], namespace, parts[1])
         if key not in self.objects:
             return refusal(404, "not found")

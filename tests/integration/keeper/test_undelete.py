@@ -263,6 +263,29 @@ def test_an_earlier_deletion_is_named_and_old_snapshots_are_not_needed(new_fake_
     assert f"--at {first - 1} restores the earlier one" in kube.keeper.ok("undelete", "secret/db", "-n", "shop").err
 
 
+def test_the_newest_deletion_may_not_be_archived_yet(new_fake_kube):
+    kube = new_fake_kube()
+    words = undelete(kube, "secret/db", "-n", "shop", "--yes")
+
+    def create_and_delete(version):
+        kube.add("Secret", "db", data={"a": b64(version)})
+        kube.remove(key_of("Secret", "db"))
+
+    create_and_delete("archived")
+    kube.archive()
+    kube.keeper.stop()
+    create_and_delete("newest")
+    assert "may lack the newest change" in kube.keeper.fails(HOLE, *words).err and not kube.writes
+
+    def start_keeper(request):
+        if request.path.endswith("namespaces?limit=1"):
+            kube.keeper.start(wait=False)
+
+    kube.intercept = start_keeper
+    kube.keeper.ok(*words)
+    assert kube.get("Secret", "db")["data"] == {"a": b64("newest")}
+
+
 def test_a_deletion_before_a_restore_is_in_an_earlier_timeline(new_fake_kube):
     kube = new_fake_kube()
     kube.add("Secret", "db")

@@ -10,6 +10,7 @@
 
 #include "base/status.h"
 #include "base/time_text.h"
+#include "history/catching_up.h"
 #include "history/deletions.h"
 #include "history/one_change.h"
 #include "history/undelete_plan.h"
@@ -191,7 +192,8 @@ absl::StatusOr<UndeleteResult> RevertChange(const Context& context, const Backup
 
 absl::StatusOr<UndeleteResult> UndeleteFrom(const Context& context, Backups backups,
                                             const UndeleteRequest& request,
-                                            std::optional<undelete::Kubeconfig> kubeconfig) {
+                                            std::optional<undelete::Kubeconfig> kubeconfig,
+                                            const absl::Status& caught_up = absl::OkStatus()) {
   if (request.change != 0)
     RETURN_IF_ERROR(CheckOneHistoryHas(context, backups, request.timeline, request.change));
   // A point that is typed chooses its history itself.
@@ -219,6 +221,7 @@ absl::StatusOr<UndeleteResult> UndeleteFrom(const Context& context, Backups back
   if (request.into_namespace.empty()) {
     RETURN_IF_ERROR(CheckBackupsHaveMistake(deletions, plan, *api, result.first_revision));
   }
+  RETURN_IF_ERROR(caught_up);  // which says nothing if it is another cluster
 
   result.applied = request.apply;
   result.report = undelete::Execute(plan, *api,
@@ -239,7 +242,12 @@ absl::StatusOr<UndeleteResult> Undelete(const Context& context, const Backups& b
   RETURN_IF_ERROR(CheckUndeleteRequest(request));
   if (request.kubeconfig.empty()) return UndeleteFrom(context, backups, request, std::nullopt);
   ASSIGN_OR_RETURN(const undelete::Kubeconfig kubeconfig, LoadKubeconfig(request));
-  absl::StatusOr<UndeleteResult> result = UndeleteFrom(context, backups, request, kubeconfig);
+  Backups later = backups;
+  const absl::Status caught_up = AwaitArchive(context, request, kubeconfig, &later);
+  if (!caught_up.ok() && ExitOf(caught_up) != kGap) return caught_up;
+  absl::StatusOr<UndeleteResult> result =
+      UndeleteFrom(context, later, request, kubeconfig, caught_up);
+  if (!caught_up.ok()) return result;
 
   // A deletion of a moment ago reaches the stores with the next segment.
   const base::Duration lag = context.cluster.policy.segment_every;
@@ -247,7 +255,6 @@ absl::StatusOr<UndeleteResult> Undelete(const Context& context, const Backups& b
     return result;
   std::this_thread::sleep_for(std::min<base::Duration>(lag, kArchiveWaitMax) +
                               std::chrono::seconds(1));
-  Backups later = backups;
   RETURN_IF_ERROR(later.Reload());
   return UndeleteFrom(context, std::move(later), request, kubeconfig);
 }
