@@ -337,6 +337,27 @@ def test_two_histories_on_one_timeline_are_told_apart(new_rig):
             assert "/kept/" in body and "/lost/" not in body and "more than one history" in body, body
 
 
+def test_latest_does_not_pass_over_this_hosts_spool(new_rig):
+    r = new_rig("engram", segment=0.1)
+    r.keeper.start().archived(r.client.put("/key", "stored"))
+    block(r.keeper.store())
+    spooled = r.client.put("/key", "spooled")
+    wait_for("the segment", lambda: r.keeper.metric("archived_revision") == spooled)
+    r.keeper.kill()
+    r.member.kill()
+    unblock(r.keeper.store())
+
+    def refusal():
+        run = r.keeper.run("get", "/key")
+        assert f"revisions {spooled}–{spooled} are in this host's spool" in run.err, run
+        return run.code == UNPROVEN and run
+
+    (command,) = [shlex.split(line)[1:] for line in wait_for("a refusal", refusal).err.splitlines() if line.startswith("  engram-keeper ")]
+    assert r.keeper.plain(*command).out.strip() == "stored"
+    r.keeper.start(wait=False)
+    wait_for("the upload", lambda: r.keeper.run("get", "/key").out.strip() == "spooled")
+
+
 def test_latest_neither_drops_nor_uses_unproven_revisions_unasked(new_rig, cleanup):
     r = new_rig("engram")
     proven = max(r.client.put(f"/large/{i}", "v" * 4000) for i in range(1000))

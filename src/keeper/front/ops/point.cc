@@ -24,6 +24,7 @@
 #include "ops/live_state.h"
 #include "ops/readable_point.h"
 #include "ops/revision_times.h"
+#include "ops/spooled.h"
 #include "ops/survey.h"
 #include "text/escape.h"
 #include "text/format.h"
@@ -315,6 +316,7 @@ absl::StatusOr<catalog::RestorePoint> SettleLatest(const Context& context, const
   if (const int64_t newest = NewestDelivered(context, backups, point); newest < point.revision) {
     ASSIGN_OR_RETURN(point, plan(newest));
   }
+  if (unproven != Unproven::kSkip) RETURN_IF_ERROR(CheckSpoolHasNothingAfter(context, point));
   const int64_t newest_proven =
       catalog::NewestProven(catalog::PartsOf(inventory, timeline), point.revision);
   if (newest_proven == point.revision || unproven == Unproven::kUse) return point;

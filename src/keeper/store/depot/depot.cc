@@ -19,15 +19,13 @@
 #include "base/log.h"
 #include "base/status.h"
 #include "depot/lane.h"
+#include "depot/spool_facts.h"
 #include "depot/upload.h"
 #include "ledger/sidecars.h"
 
 namespace depot {
 namespace {
 
-constexpr std::string_view kFactsEnding = ".facts";
-// The first release put client keys of any length into an object's facts.
-constexpr size_t kFactsBytesMax = size_t{1} << 20;
 // Snapshots and bundles are waited for right after they were submitted.
 constexpr size_t kDroppedMax = 64;
 // A reader fetches the manifests of the segments whose records are not shipped yet.
@@ -39,13 +37,6 @@ constexpr size_t kSegmentUploadsMin = 4;
 constexpr size_t kIdleThreadsMax = 2;  // of one queue
 constexpr uint64_t kSpoolBytesMin = uint64_t{64} << 20;
 constexpr base::Duration kRoomTimeout = std::chrono::seconds(20);
-
-// Makes facts that an earlier writer of this state directory spooled those of `place`.
-void AdoptFacts(const ledger::Place& place, std::string* line) {
-  const std::string begin = fmt::format(R"("name":"{}/{}/)", place.cluster, place.timeline.Name());
-  const size_t at = line->find(begin);
-  if (at != std::string::npos) line->replace(at + begin.size(), place.writer.size(), place.writer);
-}
 
 // Under this name, or re-wrapped under one that begins alike.
 absl::StatusOr<bool> HasSnapshot(stores::Store& store, const std::string& name,
@@ -476,12 +467,8 @@ class Depot::Impl {
         continue;
       }
       const std::string bytes_path = path.substr(0, path.size() - kFactsEnding.size());
-      ASSIGN_OR_RETURN(std::string line, base::ReadFile(files_, path));
-      if (!line.empty() && line.back() == '\n') line.pop_back();
-      AdoptFacts(log_.place(), &line);
-      auto object = ledger::DecodeObject(line, log_.place().Folder());
-      if (!object.ok()) continue;  // of another timeline, whose depot takes it up
-      if (line.size() > kFactsBytesMax) object->prefix_counts.clear();
+      ASSIGN_OR_RETURN(auto object, ReadSpoolFacts(files_, path, log_.place()));
+      if (!object.has_value()) continue;  // of another timeline, whose depot takes it up
       if (!base::Exists(files_, bytes_path)) {
         // Everybody has it, and only the facts were not removed yet.
         RETURN_IF_ERROR(files_.Remove(path));
