@@ -1,11 +1,13 @@
 // Arbitrary bytes as the plan that `apply` reads, as the value of --members, and as what a host
-// tells `recover`.
+// tells `recover` or has in a file that a job changes.
 #include <cstddef>
 #include <cstdint>
+#include <nlohmann/json.hpp>
 #include <string_view>
 
 #include "base/check.h"
 #include "bundle/unit.h"
+#include "engine/edit.h"
 #include "engine/journal.h"
 #include "engine/scripts.h"
 #include "recover/journal.h"
@@ -26,6 +28,13 @@ extern "C" int LLVMFuzzerTestOneInput(const uint8_t* data, size_t size) {
   }
   if (const auto journal = engine::ParseJournal(input); journal.ok()) {
     CHECK(!journal->token.empty());
+  }
+  if (auto document = engine::ParseDocument(input); document.ok()) {
+    for (nlohmann::json& value : *document) {
+      if (value.is_structured() && !value.empty()) *value.begin() = {{"changed", true}};
+    }
+    (*document)["added"] = "text";
+    CHECK(!engine::DocumentText(*document, input).empty());
   }
   engine::Host host;
   engine::ParseFacts(input, &host).IgnoreError();

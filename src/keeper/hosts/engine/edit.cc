@@ -14,6 +14,7 @@
 #include "base/status.h"
 #include "bundle/reissue.h"
 #include "bundle/variables.h"
+#include "engine/splice.h"
 #include "kube/object.h"
 #include "kube/yaml_text.h"
 #include "yaml/yaml.h"
@@ -141,7 +142,7 @@ absl::StatusOr<json> ParseDocument(std::string_view text) {
 }
 
 std::string DocumentText(const json& document, std::string_view like) {
-  if (!like.starts_with('{')) return kube::ToYaml(document);
+  if (!like.starts_with('{')) return SplicedYaml(document, like);
   return document.dump(2, ' ', false, json::error_handler_t::replace) + "\n";
 }
 

@@ -1,6 +1,5 @@
-// Changes to a host's configuration files: other flags, addresses, names and certificates. A file
-// that is rewritten as a whole loses its comments. Thread-safe; pure, but for certificates' serial
-// numbers.
+// Changes to a host's configuration files: other flags, addresses, names and certificates.
+// Thread-safe; pure, but for certificates' serial numbers.
 #pragma once
 
 #include <map>
@@ -19,7 +18,7 @@ using Renames = std::map<std::string, std::string>;  // from the old text to the
 
 // The one document of a YAML or JSON file, which must be a map.
 absl::StatusOr<nlohmann::json> ParseDocument(std::string_view text);
-// In the notation of `like`.
+// In the notation of `like`, and with its comments.
 std::string DocumentText(const nlohmann::json& document, std::string_view like);
 
 // A member's manifest, or its unit's settings, with these flags set. Names are without dashes.
