@@ -15,6 +15,7 @@
 #include "base/progress.h"
 #include "command.h"
 #include "config/config.h"
+#include "config/kit.h"
 #include "flags.h"
 #include "ops/context.h"
 #include "ops/error.h"
@@ -94,6 +95,8 @@ ops::PointRequest PointOfFlags(const engramctl::FlagSet& flags, std::string_view
 
 // Says what the command has restored, for AuditEnd: "revision 7 of timeline T".
 void AuditRestored(std::string what);
+// Brings the audit log of a kit also to this store, at AuditEnd.
+absl::Status AuditAlsoIn(const config::StoreLocation& store);
 // Records the exit status in the audit log, if Open recorded the command.
 void AuditEnd(int code);
 // For a command that has written to the stores: if it succeeded, ends its audit entry and copies

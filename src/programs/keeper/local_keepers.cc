@@ -195,7 +195,7 @@ int MoveLocalKeepers(const Invocation& invocation) {
     }
     ASSIGN_OR_RETURN(updated, ops::FinishMove(context, move));
     kit.config = updated.config;
-    return absl::OkStatus();
+    return AuditAlsoIn(move.to);
   };
   for (const ops::ClusterKeepers& cluster : local->clusters) {
     if (const absl::Status moved = move_cluster(cluster); !moved.ok()) return Fail(moved);

@@ -3,6 +3,7 @@
 
 #include <fmt/format.h>
 
+#include "base/status.h"
 #include "host_job.h"
 #include "local_keepers.h"
 #include "ops/move_job.h"
@@ -104,8 +105,11 @@ int RunMove(const Invocation& invocation) {
       session, session.words.size() > 1 ? session.words.front() : "", /*covers_all=*/false,
       "The keepers write to the new store, and a drill has passed. Nothing was deleted "
       "in the old one.\n",
-      [&](const auto& clusters, const ops::KeepersRequest& request) {
-        return ops::MoveStore(clusters, request, move);
+      [&](const auto& clusters,
+          const ops::KeepersRequest& request) -> absl::StatusOr<ops::KeepersResult> {
+        ASSIGN_OR_RETURN(ops::KeepersResult result, ops::MoveStore(clusters, request, move));
+        if (result.kit.has_value()) RETURN_IF_ERROR(AuditAlsoIn(move.to));
+        return result;
       });
 }
 

@@ -205,6 +205,11 @@ void AuditRestored(std::string what) {
   if (CurrentCommand().has_value()) CurrentCommand()->restored.what = std::move(what);
 }
 
+absl::Status AuditAlsoIn(const config::StoreLocation& store) {
+  if (!CurrentCommand().has_value() || CurrentCommand()->of_kit == nullptr) return absl::OkStatus();
+  return CurrentCommand()->of_kit->StoreAlsoIn(store);
+}
+
 void AuditEnd(int code) {
   const std::optional<Audited> current = std::exchange(CurrentCommand(), std::nullopt);
   if (!current.has_value()) return;

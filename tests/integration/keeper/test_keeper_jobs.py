@@ -54,6 +54,8 @@ def test_new_keys_and_a_new_store_leave_the_first_kit_valid(new_plane, operator)
     first, second = plane.members
     first_day = plane.put("/first-day")
     operator.protect(plane)
+    remark = "# Ask the platform team before a change.\n"
+    second.write(f"{KEEPER}/keeper.yaml", remark + second.path(f"{KEEPER}/keeper.yaml").read_text())
     kit, old_keys, snapshots = operator.kit.read_text(), keys_of(plane), backups_in(operator, "fleet/")
 
     def refusal(status, *words):
@@ -81,6 +83,9 @@ def test_new_keys_and_a_new_store_leave_the_first_kit_valid(new_plane, operator)
     check_protected(operator, plane)
     assert operator.kit.read_text() == kit and backups_in(operator, "fleet/") == left
     assert second.sh(f"{ON_HOST} get /first-day --at {first_day}") == "x\n"
+    assert second.path(f"{KEEPER}/keeper.yaml").read_text().startswith(remark)
+    entries = json.loads(operator.ok("audit", "--stored", f"--kit={moved['recovery_kit']}", "-o", "json"))
+    assert [entry["outcome"] for entry in entries if entry["command"].startswith("store move s3://")] == ["", "exit status 0"]
     running = daemons(plane)
     assert json.loads(operator.ok(*job(operator, plane, *move_words(operator), "-o", "json")))["result"] == "nothing to do"
     assert daemons(plane) == running
@@ -171,6 +176,26 @@ def test_stolen_keys_are_replaced_while_the_old_ones_still_write(new_plane, oper
     operator.ok("verify", "--all", "--deep", kit)
     for key, revision in list(written.items())[::max(1, len(written) // 10)]:
         assert value(operator, "prod", key, revision, kit) == "x"
+
+
+@pytest.mark.slow
+def test_backups_that_lie_only_on_a_node_survive_a_theft(new_plane, operator):
+    plane = new_plane(("m1",), units=True)
+    (host,) = plane.members
+    first_day = plane.put("/first-day")
+    operator.protect(plane, stores=["--store=/var/lib/own-backups", *operator.stores])
+    host.sh("systemctl stop engram-keeper")
+    wait_for("its keeper to stop", lambda: not any(daemons(plane)))
+    host.ctl("compact", str(plane.put("/later")), parse=str)
+    operator.bucket.hide("fleet/prod/")
+    host.sh(f"{ON_HOST} backup")
+    host.sh("systemctl start engram-keeper")
+    wait_for("its keeper", lambda: all(daemons(plane)))
+    assert operator.run("get", "/first-day", f"--at={first_day}", f"--kit={operator.kit}").returncode != 0
+
+    kit = json.loads(operator.ok(*job(operator, plane, "keys", "rotate", "--stolen", "--yes", "-o", "json")))["recovery_kit"]
+    assert host.sh(f"{ON_HOST} get /first-day --at {first_day}").strip() == value(operator, "prod", "/first-day", first_day, f"--kit={kit}") == "x"
+    host.sh(f"{ON_HOST} verify --all --deep")
 
 
 @pytest.mark.slow

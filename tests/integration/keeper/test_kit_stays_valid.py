@@ -209,6 +209,7 @@ def test_an_earlier_kit_follows_a_move_or_fails(site):
     site.run(*move, "--yes")
     old = {name: digest for name, digest in digests(site.folder / "store").items() if "=setup/stores/" not in name and "=audit/" not in name}
     assert old.items() <= digests(site.folder / "new").items()
+    assert site.run("audit", "--stored", "--config", site.keepers["trade"][0], "-o", "json").json[-1]["outcome"] == "exit status 0"
     assert site.run(*move, "--yes", "-o", "json").json["changed"] == []
     site.back_up("trade", "newest")
     site.run("verify", "--all", "--deep", "--config", site.keepers["trade"][0])

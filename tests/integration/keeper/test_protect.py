@@ -312,9 +312,7 @@ def test_no_node_gets_the_identity_of_a_keeper_of_several_clusters(new_plane, op
     shutil.move(central.parent / "recovery-kit", operator.kit)
     central.write_text(central.read_text() + f'  - {{name: search, endpoints: ["{host.client_url}"]}}\n')
     operator.ok("keys", "upgrade", f"--kit={operator.kit}", f"--keeper={central}", "--yes")
-    done = operator.run(*operator.words(plane, "--yes"))
-    assert done.returncode == UNSAFE and "opens other clusters too" in done.stderr
-    assert not host.path(f"{KEEPER}/identity").exists()
+    assert "opens other clusters too" in operator.refusal(UNSAFE, plane)
 
 
 def set_up_with_the_last_release(plane, operator):

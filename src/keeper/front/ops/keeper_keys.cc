@@ -65,32 +65,6 @@ const repository::KitRecord::Endorsement* CurrentEndorsement(const repository::K
              : nullptr;
 }
 
-// An identity that opens several clusters goes only where they could be read so far.
-absl::Status CheckMayGetIdentity(const Context& context, Authority& authority,
-                                 const ParsedKeeper& keeper) {
-  const repository::KitRecord& record = authority.record();
-  const auto is_shared = [&](const vault::Identity& identity) {
-    const std::string recipient = identity.recipient().ToString();
-    return record.shared_recipients.contains(recipient) ||
-           repository::FindIdentity(authority.kit().identities, recipient) != nullptr;
-  };
-  // All keepers of --keeper have this machine's name, which so tells nothing.
-  const auto had_it = [&](const auto& signer) {
-    return signer.second.host == keeper.host && signer.second.recipient == record.recipient &&
-           keeper.host != repository::HostName();
-  };
-  if (!record.shared_recipients.contains(record.recipient) || keeper.config.clusters.size() > 1 ||
-      std::ranges::any_of(keeper.identities, is_shared) ||
-      std::ranges::any_of(record.signers, had_it)) {
-    return absl::OkStatus();
-  }
-  return Failure(kUnsafe,
-                 fmt::format("the identity of `{}` opens other clusters too, so the keeper of {} "
-                             "does not get it: give the keeper that backs them all up a "
-                             "configuration for each, and run `engram-keeper keys rotate`",
-                             context.cluster.name, keeper.host));
-}
-
 // A recipient that an operator added stays, unless the kit was replaced since.
 std::vector<std::string> RecipientsFor(Authority& authority, const config::Config& config) {
   std::vector<std::string> recipients = authority.Recipients();
@@ -129,6 +103,31 @@ absl::StatusOr<std::string> ConfigWithKit(Authority& authority, const std::strin
 }
 
 }  // namespace
+
+absl::Status CheckMayGetIdentity(const Context& context, Authority& authority,
+                                 const ParsedKeeper& keeper) {
+  const repository::KitRecord& record = authority.record();
+  const auto is_shared = [&](const vault::Identity& identity) {
+    const std::string recipient = identity.recipient().ToString();
+    return record.shared_recipients.contains(recipient) ||
+           repository::FindIdentity(authority.kit().identities, recipient) != nullptr;
+  };
+  // All keepers of --keeper have this machine's name, which so tells nothing.
+  const auto had_it = [&](const auto& signer) {
+    return signer.second.host == keeper.host && signer.second.recipient == record.recipient &&
+           keeper.host != repository::HostName();
+  };
+  if (!record.shared_recipients.contains(record.recipient) || keeper.config.clusters.size() > 1 ||
+      std::ranges::any_of(keeper.identities, is_shared) ||
+      std::ranges::any_of(record.signers, had_it)) {
+    return absl::OkStatus();
+  }
+  return Failure(kUnsafe,
+                 fmt::format("the identity of `{}` opens other clusters too, so the keeper of {} "
+                             "does not get it: give the keeper that backs them all up a "
+                             "configuration for each, and run `engram-keeper keys rotate`",
+                             context.cluster.name, keeper.host));
+}
 
 absl::StatusOr<KeeperKeys> IssueKeys(const Context& context, const std::string& host) {
   ASSIGN_OR_RETURN(Authority authority, Authority::Open(context));

@@ -8,6 +8,7 @@
 
 #include "absl/status/statusor.h"
 #include "config/config.h"
+#include "ops/authority.h"
 #include "ops/context.h"
 #include "vault/age_keys.h"
 
@@ -33,6 +34,10 @@ struct ParsedKeeper {
 };
 // Fails with kUsage or kKey, and names the host.
 absl::StatusOr<ParsedKeeper> ParseKeeper(const FoundKeeper& keeper);
+
+// An identity that opens several clusters goes only where they could be read so far. kUnsafe.
+absl::Status CheckMayGetIdentity(const Context& context, Authority& authority,
+                                 const ParsedKeeper& keeper);
 
 // The keeper must be restarted afterwards.
 struct KeeperChange {

@@ -59,10 +59,11 @@ absl::StatusOr<OpenedKit> AddClusterToKit(repository::Environment env, const std
                                           const std::string& cluster,
                                           const std::vector<StoreLocation>& stores,
                                           Messages& messages, const std::string& stand_in = "");
-// Its checks; writes nothing.
+// Its checks, and those of IssueKeys for each of `new_hosts`; writes nothing.
 absl::Status CheckClusterFitsKit(repository::Environment env, const std::string& path,
                                  const std::string& cluster,
                                  const std::vector<StoreLocation>& stores, Messages& messages,
-                                 const std::string& stand_in = "");
+                                 const std::string& stand_in = "",
+                                 const std::vector<std::string>& new_hosts = {});
 
 }  // namespace ops

@@ -1,10 +1,12 @@
 #include "ops/kit_audit.h"
 
+#include <algorithm>
 #include <chrono>
 #include <utility>
 
 #include "base/status.h"
 #include "ops/authority.h"
+#include "ops/source.h"
 #include "repository/audit_copies.h"
 
 namespace ops {
@@ -23,6 +25,15 @@ absl::StatusOr<std::unique_ptr<KitAudit>> KitAudit::Open(repository::Environment
   ASSIGN_OR_RETURN(audit->folder_, maintenance::ScratchFolder::Make(env, config.state_dir));
   audit->log_.state_dir = audit->folder_->path();
   return audit;
+}
+
+absl::Status KitAudit::StoreAlsoIn(const StoreLocation& where) {
+  ASSIGN_OR_RETURN(config::Store store, ParseStore(env_, where));
+  const std::string name = AddStore(std::move(store), &log_);
+  for (config::Cluster& cluster : clusters_) {
+    if (std::ranges::count(cluster.stores, name) == 0) cluster.stores.push_back(name);
+  }
+  return absl::OkStatus();
 }
 
 absl::Status KitAudit::Store() {

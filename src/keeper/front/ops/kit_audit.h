@@ -9,6 +9,7 @@
 
 #include "absl/status/statusor.h"
 #include "config/config.h"
+#include "config/kit.h"
 #include "maintenance/scratch.h"
 #include "ops/context.h"
 
@@ -26,6 +27,8 @@ class KitAudit {
   // Brings that log to the stores. It fails if a cluster has none that takes it, and does not try
   // those stores again.
   absl::Status Store();
+  // From now on also to this one, for the clusters that it has.
+  absl::Status StoreAlsoIn(const config::StoreLocation& where);
 
  private:
   KitAudit(repository::Environment env, config::Config config)

@@ -10,6 +10,7 @@
 #include "ops/authority.h"
 #include "ops/first_start.h"
 #include "ops/host.h"
+#include "ops/keeper_keys.h"
 #include "ops/kit.h"
 #include "ops/kit_source.h"
 #include "repository/store_contents.h"
@@ -119,10 +120,17 @@ absl::Status CheckAddition(repository::Environment env, const Addition& addition
 absl::Status CheckClusterFitsKit(repository::Environment env, const std::string& path,
                                  const std::string& cluster,
                                  const std::vector<StoreLocation>& stores, Messages& messages,
-                                 const std::string& stand_in) {
+                                 const std::string& stand_in,
+                                 const std::vector<std::string>& new_hosts) {
   ASSIGN_OR_RETURN(const Addition addition,
                    PrepareAddition(env, AbsolutePath(path), cluster, stores, stand_in));
-  return CheckAddition(env, addition, cluster, messages);
+  RETURN_IF_ERROR(CheckAddition(env, addition, cluster, messages));
+  if (addition.is_new_kit || new_hosts.empty()) return absl::OkStatus();
+  const Context context = addition.opened.ContextOf(env, cluster, messages);
+  ASSIGN_OR_RETURN(Authority authority, Authority::Begin(context, addition.kit));
+  for (const std::string& host : new_hosts)
+    RETURN_IF_ERROR(CheckMayGetIdentity(context, authority, {.host = host}));
+  return absl::OkStatus();
 }
 
 absl::StatusOr<OpenedKit> AddClusterToKit(repository::Environment env, const std::string& path,

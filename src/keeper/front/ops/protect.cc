@@ -176,8 +176,13 @@ class Protection {
   absl::StatusOr<engine::Plan> Plan(const engine::Fleet& fleet, const engine::Survey& survey) {
     keepers_ = survey.nodes.size();
     earlier_ = {.cluster = request_.cluster};
+    std::vector<std::string> new_hosts;
     for (const engine::Node& node : survey.nodes) {
-      if (protect::HasKeeper(node)) earlier_.keepers.push_back(FoundKeeperOf(node));
+      if (protect::HasKeeper(node)) {
+        earlier_.keepers.push_back(FoundKeeperOf(node));
+      } else {
+        new_hosts.push_back(node.name);
+      }
     }
     const bool upgrades = protect::UpgradesKit(survey), issues = protect::IssuesKeys(survey);
     ASSIGN_OR_RETURN(protect::Findings findings, protect::ProbeNodes(fleet, survey, request_));
@@ -187,7 +192,7 @@ class Protection {
     if (!protect::OpensKit(survey, request_.kit) || !plan.only_by_hand.empty()) return plan;
     RETURN_IF_ERROR(FillStandIn(survey));
     RETURN_IF_ERROR(CheckClusterFitsKit(env_, request_.kit.path, request_.cluster, stores_,
-                                        messages_, stand_in_));
+                                        messages_, stand_in_, new_hosts));
     return plan;
   }
 

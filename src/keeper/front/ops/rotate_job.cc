@@ -7,6 +7,7 @@
 
 #include "base/status.h"
 #include "base/time_text.h"
+#include "engine/remote.h"
 #include "provision/keeper_steps.h"
 #include "text/escape.h"
 #include "text/format.h"
@@ -16,10 +17,38 @@ namespace {
 
 // Later, the same command may be meant for another theft, and must replace the keys again.
 constexpr base::Duration kSameRotationWithin = std::chrono::hours(1);
+constexpr base::Duration kGatherTimeMax = std::chrono::hours(1);
 
 const char* RenewalCommand(Renewal why) {
   if (why == Renewal::kStolen) return "keys rotate --stolen";
   return why == Renewal::kUpgrade ? "keys upgrade" : "keys rotate";
+}
+
+// Only the backups that this machine can list stay trusted, and it may not reach a keeper's folder.
+// A failure must not keep the cluster on stolen keys.
+void AddGatherStep(const std::string& cluster, const std::vector<engine::Node>& keepers,
+                   engine::Plan* plan) {
+  engine::Step step{.title = "Copy what only a keeper's folder has to its other stores"};
+  for (const engine::Node& node : keepers) {
+    const std::vector<std::string>& stores = node.keeper->FindCluster(cluster)->stores;
+    const auto is_folder = [&](const std::string& name) {
+      return node.keeper->FindStore(name)->type == config::Store::Type::kFile;
+    };
+    if (stores.size() < 2 || std::ranges::none_of(stores, is_folder)) continue;
+    const std::string command = provision::KeeperCommand(node.setup, "copy", cluster);
+    const auto copy = [command, destination = node.destination](const engine::Doing& doing) {
+      const auto copied =
+          doing.fleet.remote(destination)
+              .Run(provision::HostFunctions() + command, {.timeout = kGatherTimeMax});
+      if (!copied.ok()) {
+        doing.say(fmt::format("warning: what only its folder has will not be trusted: {}",
+                              base::Message(copied.status())));
+      }
+      return absl::OkStatus();
+    };
+    step.tasks.push_back({node.name, node.destination, engine::Call{copy, command}});
+  }
+  if (!step.tasks.empty()) plan->steps.push_back(std::move(step));
 }
 
 class RotationPlanner {
@@ -48,6 +77,7 @@ class RotationPlanner {
       plan->notes = {{"command", RenewalCommand(why_)},
                      {"began", base::Rfc3339(context.env.clock.Wall())},
                      {"signer", ""}};
+      if (why_ == Renewal::kStolen) AddGatherStep(cluster, keepers, plan);
       plan->steps.push_back(BeginStep(context, keepers));
     }
     for (const engine::Node& node : keepers) plan->steps.push_back(KeeperStep(context, node));
