@@ -73,9 +73,10 @@ int RunRenewal(const Invocation& invocation, ops::Renewal why) {
   const char* const last_words[] = {
       "The kit signs for the keepers, and a drill has passed.\n",
       "The keepers have new keys, and a drill has passed with them.\n",
-      "The old keys are revoked, and a drill has passed with the new ones.\n"
+      "The old keys are revoked. Where a keeper is left, a drill has passed with the new ones.\n"
       "The thief can still read the earlier backups, and delete any: replace the credentials of "
-      "the stores.\n"};
+      "the stores.\nEach keeper has them in the `credentials_file` of its keeper.yaml, usually "
+      "/etc/engram-keeper/s3-credentials.\n"};
   return RunOverSsh(session, session.words.empty() ? "" : session.words.front(),
                     /*covers_all=*/why == ops::Renewal::kStolen,
                     last_words[static_cast<size_t>(why)],

@@ -179,23 +179,33 @@ def test_stolen_keys_are_replaced_while_the_old_ones_still_write(new_plane, oper
 
 
 @pytest.mark.slow
-def test_backups_that_lie_only_on_a_node_survive_a_theft(new_plane, operator):
+def test_a_store_that_only_its_node_reaches_stays_trusted_after_a_theft(new_plane, operator):
+    """The bucket was emptied and filled again, so its logs have other signatures."""
     plane = new_plane(("m1",), units=True)
     (host,) = plane.members
     first_day = plane.put("/first-day")
     operator.protect(plane, stores=["--store=/var/lib/own-backups", *operator.stores])
     host.sh("systemctl stop engram-keeper")
     wait_for("its keeper to stop", lambda: not any(daemons(plane)))
-    host.ctl("compact", str(plane.put("/later")), parse=str)
     operator.bucket.hide("fleet/prod/")
-    host.sh(f"{ON_HOST} backup")
-    host.sh("systemctl start engram-keeper")
+    host.sh(f"{ON_HOST} backup; {ON_HOST} copy; systemctl start engram-keeper")
     wait_for("its keeper", lambda: all(daemons(plane)))
-    assert operator.run("get", "/first-day", f"--at={first_day}", f"--kit={operator.kit}").returncode != 0
 
-    kit = json.loads(operator.ok(*job(operator, plane, "keys", "rotate", "--stolen", "--yes", "-o", "json")))["recovery_kit"]
-    assert host.sh(f"{ON_HOST} get /first-day --at {first_day}").strip() == value(operator, "prod", "/first-day", first_day, f"--kit={kit}") == "x"
-    host.sh(f"{ON_HOST} verify --all --deep")
+    done = operator.run(*job(operator, plane, "keys", "rotate", "--stolen", "--yes"))
+    assert done.returncode == 0 and "not trusted" not in done.stderr
+    host.sh(f"{ON_HOST} verify --all --deep; {ON_HOST} restore --from store --to {first_day} --data-dir /root/restored")
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("what", ["stolen", "move"])
+def test_the_keeper_of_a_member_that_is_gone_is_retired(new_plane, operator, what):
+    plane = new_plane()
+    operator.protect(plane)
+    plane.members.pop().stop()
+    words = ("keys", "rotate", "--stolen") if what == "stolen" else move_words(operator)
+    assert "retired the keeper of host3" in operator.ok(*job(operator, plane, *words, "--gone=m3", "--yes"))
+    store = "fleet/" if what == "stolen" else "new/"
+    assert len([key for key in operator.bucket.objects() if key.startswith(store) and key.endswith("-retired.json")]) == 1
 
 
 @pytest.mark.slow
@@ -319,6 +329,59 @@ def test_a_stolen_keeper_that_writes_on_does_not_stop_a_recovery(new_plane, oper
     done = operator.run(*command)
     assert done.returncode == 0 and "revoked key" in done.stderr
     check_whole(plane.members, ["/trusted"])
+
+
+@pytest.mark.slow
+def test_a_cluster_that_is_lost_during_a_revocation_is_recovered_whole_and_not_with_the_stolen_kit(new_plane, operator):
+    plane = new_plane(("m1",), units=True)
+    (old,) = plane.members
+    operator.protect(plane)
+    with operator.start(*job(operator, plane, "keys", "rotate", "--stolen", "--yes")) as process:
+        with plane.hook(f"""case $2 in *engram-keeper.restart*) [ ! -e {operator.kit}-2 ] || {{ kill -KILL {process.pid}; exit 255; }};; esac"""):
+            process.communicate()
+    assert process.returncode == -signal.SIGKILL
+    kit = operator.folder / "recovery-kit-2"
+    plane.put("/meanwhile")
+    old.sh(f"{ON_HOST} backup")
+    assert "`keys rotate --stolen` is unfinished" in operator.run("status", f"--kit={kit}").stderr
+    old.stop()
+
+    flag = move(plane, old)
+    (new,) = plane.members
+    plane.issue(new.path(PKI), new.address)
+    new.sh(f"chown -R engram {PKI}")
+    for given, words, why in ((operator.kit, ["--to=latest"], "use the new kit"), (kit, [], "--gone")):
+        done = operator.run(*job(operator, plane, "recover", flag, "--yes", *words, kit=given))
+        assert done.returncode == KEY and why in done.stderr.splitlines()[-1] and not new.path(f"{KEEPER}/keeper.yaml").exists()
+    assert "the revoked keys have backed up is left out" in operator.run(*job(operator, plane, "recover", flag, "--to=latest", kit=kit)).stdout
+
+    # The new kit is lost too.
+    kit.unlink()
+    done = operator.run(*job(operator, plane, "keys", "rotate", "--stolen", "--gone=m1", "--yes"))
+    assert done.returncode == 0 and "void from now on" in done.stderr
+    assert json.loads(operator.ok(*job(operator, plane, "recover", flag, "--yes", "-o", "json", kit=kit)))["passed"]
+    check_whole(plane.members, ["/meanwhile"])
+    secret = plane.put("/after-the-recovery")
+    new.sh(f"{ON_HOST} backup")
+    assert value(operator, "prod", "/after-the-recovery", secret, f"--kit={kit}") == "x"
+    assert value(operator, "prod", "/after-the-recovery", secret, f"--kit={operator.kit}", "--trust-any-signer") == ""
+
+
+@pytest.mark.slow
+def test_a_cluster_without_hosts_keeps_no_other_on_stolen_keys(new_plane, operator):
+    prod, other = new_plane(("m1",)), new_plane(())
+    other.new_host().stop()
+    grow(other, ("s1",))
+    other.hosts = other.members[:]
+    first_day = other.put("/first-day")
+    operator.protect(prod)
+    operator.protect(other, f"--kit={operator.kit}", name="search")
+    other.members[0].stop()
+    loot = keys_of(prod)
+    kit = json.loads(operator.ok(*job(operator, prod, "keys", "rotate", "--stolen", "--gone=s1", "--yes", "-o", "json")))["recovery_kit"]
+    assert not set(keys_of(prod)) & set(loot)
+    assert operator.run("verify", "--all", "--deep", f"--kit={kit}").stderr == ""
+    assert value(operator, "search", "/first-day", first_day, f"--kit={kit}") == "x"
 
 
 @pytest.mark.slow

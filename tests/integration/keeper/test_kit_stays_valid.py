@@ -235,6 +235,14 @@ def test_backups_move_between_buckets_and_survive_a_theft_there(site, s3):
     assert [site.value("trade", "--at", point, "--kit", kit) for point in (early, "latest")] == ["early", "rotated"]
 
 
+def test_the_name_of_a_new_bucket_is_enough_at_the_service_of_the_old_one(site, s3):
+    site.env.update(AWS_ENDPOINT_URL="http://127.0.0.1:1", AWS_ACCESS_KEY_ID="tester", AWS_SECRET_ACCESS_KEY="not-a-secret")
+    site.add_cluster("trade", store="s3://backups/old", flags=("--store-option", f"endpoint={s3.url}")).back_up("trade", "early")
+    site.run("store", "move", "s3://backups/new", "--to-option", f"endpoint={s3.url}", "--kit", site.kit, *site.keeper_flags(), "--yes")
+    site.back_up("trade", "moved")
+    assert site.value("trade", "--kit", site.kit, "--store", "s3://backups/new") == "moved"
+
+
 def test_a_kit_follows_stores_that_were_swapped_all_at_once(site):
     site.add_cluster("trade").back_up("trade", "stale")
     config = site.keepers["trade"][0]
@@ -379,6 +387,7 @@ def test_a_rewrapped_store_of_release_0_3_survives_a_theft_and_a_move(site, clea
     site.kit.write_text("".join(f"# {line}\n" for line in lines) + (site.folder / "identity").read_text().splitlines()[-1] + "\n# END ENGRAM RECOVERY KIT\n")
     site.keepers["prod"] = [golden.keeper.config]
     kit = site.rotate("--stolen")
+    assert "use the new kit" in site.run("recover", "--kit", site.kit, "--to", "latest", "--ssh", "false", code=KEY).err
     site.run("store", "move", "new", "--from", "store1", "--kit", kit, *site.keeper_flags(), "--yes")
     site.run("verify", "--all", "--deep", "--kit", kit, "--store", "new")
     golden.verifies()

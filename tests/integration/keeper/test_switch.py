@@ -1,4 +1,4 @@
-"""`engram-keeper switch` on hosts with real members and keepers. tests/lab/test_switch_kubeadm.py has the same with Kubernetes."""
+"""`engram-keeper switch` on hosts with real members and keepers. tests/lab/test_routine_jobs.py has the same with Kubernetes."""
 import json
 import os
 import pty

@@ -34,6 +34,7 @@ class FormerKeysFinder {
     }
     if (record_.has_value() && record_->kit_replaced && why_ != Renewal::kStolen)
       return Failure(kKey, "this kit was replaced by `keys rotate --stolen`: use the new one");
+    former_.kit_replaced = record_.has_value() && record_->kit_replaced;
     // This would endorse the stolen signers.
     if (!record_.has_value() && why_ != Renewal::kStolen &&
         kit_.replaces.starts_with(kStolenMark) &&
@@ -314,13 +315,11 @@ absl::StatusOr<FormerKeys> FindFormerKeys(const Context& context, const config::
 absl::Status CheckBucketsAnswer(const Context& context,
                                 const std::vector<repository::OpenedStore>& stores) {
   for (const repository::OpenedStore& store : stores) {
-    if (store.status.ok()) continue;
     const config::Store& configured = *context.config.FindStore(store.name);
-    const std::string why = fmt::format("{}: {}", config::PortableLocation(configured).location,
-                                        base::Message(store.status));
-    if (configured.type == config::Store::Type::kS3)
-      return Failure(kUnreachable, why + "; its backups must be listed to stay trusted");
-    context.messages.Warn(why + "; what only that store has is not trusted any more");
+    if (store.status.ok() || configured.type != config::Store::Type::kS3) continue;
+    return Failure(kUnreachable, fmt::format("{}: {}; its backups must be listed to stay trusted",
+                                             config::PortableLocation(configured).location,
+                                             base::Message(store.status)));
   }
   return absl::OkStatus();
 }

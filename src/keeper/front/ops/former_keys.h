@@ -35,6 +35,7 @@ struct FormerKeys {
 
   std::vector<StoreLocation> stores, former_stores;
   std::optional<StoreLocation> successor;
+  bool kit_replaced = false;  // by an earlier `keys rotate --stolen`
 };
 
 // For the cluster of `context`, which was made from `kit`. kKey if the kit is not that of the
@@ -43,7 +44,7 @@ absl::StatusOr<FormerKeys> FindFormerKeys(const Context& context, const config::
                                           Renewal why, const std::vector<ParsedKeeper>& keepers);
 
 // After a theft, signatures in a store that is not read would count no more. That is an error for a
-// bucket, and a warning for a folder, which may be a node's disk.
+// bucket. A folder may be a node's disk: see FinishRotation.
 absl::Status CheckBucketsAnswer(const Context& context,
                                 const std::vector<repository::OpenedStore>& stores);
 

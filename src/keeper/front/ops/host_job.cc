@@ -57,11 +57,15 @@ absl::StatusOr<JobResult> RunOnFleet(repository::Environment env, engine::FleetO
   engine::Fleet fleet(env.files, env.clock, std::move(options));
   absl::StatusOr<engine::Outcome> run = engine::Run(fleet, job, request.person);
   if (!run.ok()) return HostFailure(run.status());
-  absl::Status outcome = OutcomeOfRun(*run);
-  return JobResult{.run = *std::move(run), .outcome = std::move(outcome)};
+  return ResultOfRun(*std::move(run));
 }
 
 }  // namespace
+
+JobResult ResultOfRun(engine::Outcome run) {
+  absl::Status outcome = OutcomeOfRun(run);
+  return {.run = std::move(run), .outcome = std::move(outcome)};
+}
 
 absl::Status HostFailure(const absl::Status& status) {
   if (absl::IsAlreadyExists(status) || absl::IsAborted(status) ||

@@ -30,6 +30,8 @@ struct JobResult {
   absl::Status outcome;  // kUnsafe if it was declined, kUsage if only by hand, else of the step
 };
 
+JobResult ResultOfRun(engine::Outcome run);
+
 // Adds the request's hosts to `job.where`. Errors are kUnreachable for a host, and kUnsafe for a
 // lock, another cluster or a full disk; those from Failure() keep their exit status.
 //

@@ -6,6 +6,7 @@
 #include <sstream>
 #include <utility>
 
+#include "agent/keepers.h"
 #include "base/status.h"
 #include "config/load.h"
 #include "ops/backups.h"
@@ -13,6 +14,7 @@
 #include "ops/rotation.h"
 #include "provision/keeper_steps.h"
 #include "repository/verdict_recorder.h"
+#include "repository/verdicts.h"
 #include "restore/members.h"
 #include "text/escape.h"
 
@@ -241,11 +243,31 @@ class ClustersRun {
                                  : base::Annotate(status, "cluster " + context.cluster.name);
   }
 
+  JobResult RunWithoutHosts(const Context& context, const engine::Operator& person) const {
+    using End = engine::Outcome::End;
+    engine::Outcome run{.end = End::kPrinted};
+    run.plan.summary =
+        fmt::format("Cluster {}: {}", context.cluster.name, job_.summary_without_hosts);
+    if (!person.print_only && !person.confirm(run.plan.summary + "\n")) {
+      run.end = End::kDeclined;
+    } else if (!person.print_only) {
+      run.failure = OfCluster(context, job_.run_without_hosts(context, person.progress));
+      run.end = run.failure.ok() ? End::kDone : End::kFailed;
+    }
+    return ResultOfRun(std::move(run));
+  }
+
   absl::StatusOr<JobResult> RunOne(size_t i, const engine::Operator& person) {
     const Context& context = clusters_[i];
     if (!known_[i].read.ok()) return KeepsStolenKeys(context.cluster.name, known_[i].read);
     ASSIGN_OR_RETURN(HostsRequest hosts, HostsOfCluster(request_, clusters_, known_, i));
     hosts.person = person;
+    const std::vector<catalog::Member>& members = known_[i].where.members;
+    const auto is_gone = [&](const catalog::Member& one) { return hosts.gone.contains(one.name); };
+    if (job_.run_without_hosts && !members.empty() && std::ranges::all_of(members, is_gone) &&
+        hosts.hosts.empty() && hosts.named.empty()) {
+      return RunWithoutHosts(context, person);
+    }
     std::string names;
     for (const Context& one : clusters_) names += one.cluster.name + " ";
     const auto plan_for = [&](const engine::Fleet&, const engine::Survey& survey) {
@@ -326,10 +348,42 @@ absl::Status ChangeKeeper(const engine::Doing& doing, const engine::Node& node,
   return engine::Stepper(doing.fleet, doing.say, /*token=*/"").Do(tasks);
 }
 
-void TellOfKit(const engine::Doing& doing, const OpenedKit& kit) {
+absl::Status RetireKeepersOf(const Context& context, const std::vector<catalog::Member>& gone,
+                             const engine::Progress& say) {
+  if (gone.empty()) return absl::OkStatus();
+  // What is wrong with the backups shows in the drill at the end.
+  Messages unheard;
+  const Context quiet{.env = context.env,
+                      .config = context.config,
+                      .cluster = context.cluster,
+                      .messages = unheard,
+                      .kit = context.kit};
+  ASSIGN_OR_RETURN(const Backups backups, OpenBackups(quiet, Purpose::kCopy));
+  ASSIGN_OR_RETURN(const recover::Known known, KnownOf(quiet, &backups));
+  std::vector<std::string> hosts;
+  for (const catalog::Member& member : gone) {
+    hosts.push_back(member.name);
+    for (const recover::Bundle& bundle : known.bundles) {
+      if (bundle.setup.member.name == member.name) hosts.push_back(bundle.host);
+    }
+  }
+  const catalog::Time now = context.env.clock.Wall();
+  for (const agent::KeeperState& keeper : agent::KeepersNow(
+           repository::ReadLastVerdicts(repository::RecordsOf(backups), now).keepers, now)) {
+    const auto is_its = [&](const std::string& host) {
+      return restore::SameHost(host, keeper.host);
+    };
+    if (std::ranges::none_of(hosts, is_its)) continue;
+    RETURN_IF_ERROR(repository::RecordRetirement(backups, keeper.writer, keeper.at));
+    say(fmt::format("retired the keeper of {}", keeper.host));
+  }
+  return absl::OkStatus();
+}
+
+void TellOfKit(const engine::Progress& say, const OpenedKit& kit) {
   std::istringstream lines(SaveKitText(kit));
   for (std::string line; std::getline(lines, line);) {
-    if (!line.empty()) doing.say(line);
+    if (!line.empty()) say(line);
   }
 }
 

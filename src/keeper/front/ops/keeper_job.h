@@ -36,6 +36,10 @@ struct KeeperJob {
   // Whether the unfinished run was of this request, so that the clusters before it are done. If it
   // is empty, those are planned again.
   std::function<bool(const Context&, const engine::Survey&)> continues;
+  // For a cluster whose members are all --gone: the plan's summary, and the work that is left. If
+  // they are empty, such a cluster is refused.
+  std::string summary_without_hosts;
+  std::function<absl::Status(const Context&, const engine::Progress&)> run_without_hosts;
 };
 
 // Checks the hosts of all clusters, and shows all plans, before it changes the first. After an
@@ -51,8 +55,13 @@ absl::Status ChangeKeeper(const engine::Doing& doing, const engine::Node& node,
                           const std::string& cluster, const KeeperChange& change,
                           std::vector<engine::Put> more = {}, bool await_backups = true);
 
+// The keepers of members that are --gone would keep the cluster at risk by their silence. One that
+// starts again counts again. The context's kit can sign.
+absl::Status RetireKeepersOf(const Context& context, const std::vector<catalog::Member>& gone,
+                             const engine::Progress& say);
+
 // Tells the operator at once of a kit that must be saved: a later step may fail.
-void TellOfKit(const engine::Doing& doing, const OpenedKit& kit);
+void TellOfKit(const engine::Progress& say, const OpenedKit& kit);
 
 // "--keeper FILE" for each of them, as comments and words of the command that needs no ssh.
 std::string ByHandText(const std::string& command, const std::vector<engine::Node>& keepers);

@@ -41,6 +41,7 @@ class KitLocator {
   }
 
   absl::StatusOr<config::Config> Run() {
+    for (StoreLocation& given : request_.stores) given = AtServiceOfKit(given);
     if (kit_.signing.has_value()) DiscoverInGivenStores();
     // Twice, since the records of a later cluster may tell where an earlier one is.
     for (int pass = 0; pass < 2; ++pass) {
@@ -111,6 +112,30 @@ class KitLocator {
   const KitRecord* RecordIn(const std::string& cluster, const StoreLocation& where) {
     const Peeked& record = Peek(cluster, where);
     return kit_.signing.has_value() && record.ok() && record->has_value() ? &**record : nullptr;
+  }
+
+  // A bucket that is given by its name alone is first looked for where the kit's own are.
+  StoreLocation AtServiceOfKit(const StoreLocation& given) {
+    const auto is_endpoint = [](const std::string& one) { return one.starts_with("endpoint="); };
+    if (!kit_.signing.has_value() || !given.location.starts_with("s3://") ||
+        std::ranges::any_of(given.options, is_endpoint)) {
+      return given;
+    }
+    std::vector<StoreLocation> services;
+    for (const config::KitCluster& cluster : kit_.clusters) {
+      if (std::ranges::count(cluster.stores, given.location, &StoreLocation::location) > 0)
+        return given;
+      for (const StoreLocation& own : cluster.stores) {
+        if (std::ranges::any_of(own.options, is_endpoint))
+          AddLocations(StoresOfKit({{given.location, own.options}}, {given}, {}), &services);
+      }
+    }
+    for (const StoreLocation& where : services) {
+      for (const config::KitCluster& cluster : kit_.clusters) {
+        if (RecordIn(cluster.name, where) != nullptr) return where;
+      }
+    }
+    return given;
   }
 
   // A store that cannot be listed is reported with the cluster that needs it.
@@ -265,6 +290,20 @@ class KitLocator {
                                fmt::join(empty, "; ")));
   }
 
+  void WarnOfUnfinishedRevocation(LocatedCluster& cluster) {
+    const KitRecord* newest = nullptr;
+    for (const StoreLocation& where : cluster.stores) {
+      const KitRecord* const record = RecordIn(cluster.listed.name, where);
+      if (record != nullptr && (newest == nullptr || newest->generation < record->generation))
+        newest = record;
+    }
+    if (newest == nullptr || newest->revoking.empty()) return;
+    cluster.warnings.push_back(
+        fmt::format("`keys rotate --stolen` is unfinished for `{}`, so its newest backups may be "
+                    "left out: run that command again",
+                    cluster.listed.name));
+  }
+
   absl::Status Add(LocatedCluster& located, config::Config* config) {
     std::vector<std::string> names;
     for (const StoreLocation& where : located.stores) {
@@ -273,6 +312,7 @@ class KitLocator {
       if (std::ranges::count(names, name) == 0) names.push_back(std::move(name));
     }
     if (located.unusable.ok()) located.unusable = CheckHeld(located);
+    WarnOfUnfinishedRevocation(located);
     config::ClusterFlags access = request_.access;
     access.name = located.listed.name;
     ASSIGN_OR_RETURN(config::Cluster cluster,
@@ -287,7 +327,7 @@ class KitLocator {
   }
 
   const repository::Environment env_;
-  const KitRequest& request_;
+  KitRequest request_;
   const config::Kit& kit_;
   std::deque<LocatedCluster> clusters_;  // grows while one of them is in use
   std::map<std::pair<std::string, std::string>, Peeked> peeked_;  // by cluster and store

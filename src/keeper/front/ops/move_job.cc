@@ -41,6 +41,13 @@ class MovePlanner {
     }
     plan->summary = fmt::format("Cluster {}: its backups and {} move to {}. Nothing is deleted.",
                                 cluster, text::Counted(keepers.size(), "keeper"), place_);
+    const auto retire = [&context, gone = survey.gone](const engine::Doing& doing) {
+      return RetireKeepersOf(context, gone, doing.say);
+    };
+    if (!survey.gone.empty()) {
+      plan->steps.push_back({.title = "Retire the keepers of the members that are gone",
+                             .tasks = {{.action = engine::Call{retire, "engram-keeper retire"}}}});
+    }
     plan->steps.push_back(CopyStep(context, keepers));
     if (!to_.path.empty()) RETURN_IF_ERROR(AddFolderCheck(cluster, keepers, plan));
     const auto begin = [this, &context](const engine::Doing&) { return BeginMove(context, move_); };
@@ -182,7 +189,7 @@ class MovePlanner {
       if (kit_) newest.kit = kit_->path;
       ASSIGN_OR_RETURN(kit_, FinishMove(newest, move_));
       kit_->must_be_saved = kit_->path != context.kit;
-      TellOfKit(doing, *kit_);
+      TellOfKit(doing.say, *kit_);
       return absl::OkStatus();
     };
     return {.title = "Copy the rest, name the new store in the old one, and update the kit",

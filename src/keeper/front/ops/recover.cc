@@ -526,6 +526,7 @@ absl::StatusOr<RecoverResult> Recover(const Context& context, const RecoverReque
                             request.image));
   }
   const catalog::Time began = context.env.clock.Wall();
+  if (!request.check_only) RETURN_IF_ERROR(CheckKitIsNotStolen(context));
   ASSIGN_OR_RETURN(const auto scratch,
                    maintenance::ScratchFolder::Make(context.env, context.config.state_dir));
   ASSIGN_OR_RETURN(recover::FleetOptions options,

@@ -1,5 +1,7 @@
 #include "ops/recover_keys.h"
 
+#include <fmt/format.h>
+
 #include <algorithm>
 #include <optional>
 #include <utility>
@@ -10,6 +12,7 @@
 #include "ops/backups.h"
 #include "ops/rotation.h"
 #include "repository/keys_in_force.h"
+#include "repository/kit_record.h"
 
 namespace ops {
 namespace {
@@ -43,7 +46,47 @@ absl::Status RenewKeeperOfMember(const Context& context, const recover::Fleet& f
   return absl::OkStatus();
 }
 
+std::optional<repository::KitRecord> RecordOfKit(repository::KitFolders& folders,
+                                                 const std::string& signer) {
+  const auto key = vault::VerifyingKey::Parse(signer);
+  // Stores that cannot be read are reported with the backups.
+  return key.ok() ? repository::ReadKitRecord(folders, *key).value_or(std::nullopt) : std::nullopt;
+}
+
+// A kit of release 0.3 has no record of its own, so those of its successors must tell.
+bool IsRevokedByAnotherKit(repository::KitFolders& folders, const config::Kit& kit) {
+  if (kit.identities.empty()) return false;
+  const std::string recipient = kit.identities.back().recipient().ToString();
+  for (const vault::VerifyingKey& other : repository::KitsNamedIn(folders)) {
+    const std::optional<repository::KitRecord> record = RecordOfKit(folders, other.ToString());
+    if (record && !record->revoked.empty() && record->replaced_recipients.contains(recipient))
+      return true;
+  }
+  return false;
+}
+
 }  // namespace
+
+absl::Status CheckKitIsNotStolen(const Context& context) {
+  if (context.kit.empty()) return absl::OkStatus();
+  ASSIGN_OR_RETURN(const config::Kit kit, ReadKit(context.env.files, context.kit));
+  repository::KitFolders folders(Backups::Of(context.env, context.config, context.cluster));
+  const bool is_stolen =
+      kit.signing.has_value()
+          ? RecordOfKit(folders, kit.Signer()).value_or(repository::KitRecord()).kit_replaced
+          : IsRevokedByAnotherKit(folders, kit);
+  if (!is_stolen) return absl::OkStatus();
+  return Failure(kKey, fmt::format("{} was replaced by `keys rotate --stolen`: use the new kit. If "
+                                   "that is lost, repeat that command with this one, and --gone "
+                                   "for each lost member",
+                                   context.kit));
+}
+
+bool IsRevocationUnfinished(const Context& context) {
+  repository::KitFolders folders(Backups::Of(context.env, context.config, context.cluster));
+  const auto record = RecordOfKit(folders, context.config.kit_signer);
+  return record.has_value() && !record->revoking.empty();
+}
 
 absl::Status IssueKeysToNewKeepers(const Context& context, const recover::Fleet& fleet,
                                    recover::Plan* plan) {

@@ -16,4 +16,11 @@ namespace ops {
 absl::Status IssueKeysToNewKeepers(const Context& context, const recover::Fleet& fleet,
                                    recover::Plan* plan);
 
+// kKey if `keys rotate --stolen` has replaced the context's kit for this cluster: new keepers would
+// encrypt to the thief.
+absl::Status CheckKitIsNotStolen(const Context& context);
+
+// Whether keepers may have gone on with keys that the context's kit has revoked.
+bool IsRevocationUnfinished(const Context& context);
+
 }  // namespace ops

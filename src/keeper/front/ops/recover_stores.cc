@@ -21,6 +21,7 @@
 #include "events/segment.h"
 #include "mvcc/key_value.h"
 #include "ops/import.h"
+#include "ops/recover_keys.h"
 #include "ops/remains.h"
 #include "ops/replaced_secrets.h"
 #include "ops/survey.h"
@@ -335,6 +336,13 @@ absl::Status RecoveryPoint::Choose(PointRequest request, recover::Plan* plan) {
                    "the stores have logs of a signer that is not trusted, which may be newer: add "
                    "its --trusted-signer unless it was stolen, or --to latest to do without them");
   }
+  omits_revoked_ = IsRevocationUnfinished(context_);
+  if (journal.to.empty() && omits_revoked_) {
+    return Failure(kKey,
+                   "`keys rotate --stolen` is unfinished, so the newest backups may be left out: "
+                   "run it again, with --gone for each lost member, or add --to latest to do "
+                   "without them");
+  }
   if (journal.to.empty()) RETURN_IF_ERROR(CheckStoresAreInUse(context_, seen_.known, *plan));
   if (!journal.point.empty()) {
     request.at = journal.point;
@@ -417,6 +425,7 @@ absl::StatusOr<recover::StoredPoint> RecoveryPoint::Find() {
           base::Rfc3339(stored.seen));
     }
   }
+  if (omits_revoked_) stored.lost = "unknown; what the revoked keys have backed up is left out";
   return stored;
 }
 

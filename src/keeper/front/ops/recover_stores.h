@@ -48,6 +48,7 @@ class RecoveryPoint {
   const recover::Observations& seen_;
   PointRequest request_;
   bool rolls_back_ = false;
+  bool omits_revoked_ = false;  // backups that a finished revocation would have listed
   std::optional<catalog::RestorePoint> point_;
 };
 

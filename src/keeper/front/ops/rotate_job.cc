@@ -9,6 +9,7 @@
 #include "base/time_text.h"
 #include "engine/remote.h"
 #include "provision/keeper_steps.h"
+#include "repository/signature_lists.h"
 #include "text/escape.h"
 #include "text/format.h"
 
@@ -17,38 +18,31 @@ namespace {
 
 // Later, the same command may be meant for another theft, and must replace the keys again.
 constexpr base::Duration kSameRotationWithin = std::chrono::hours(1);
-constexpr base::Duration kGatherTimeMax = std::chrono::hours(1);
 
 const char* RenewalCommand(Renewal why) {
   if (why == Renewal::kStolen) return "keys rotate --stolen";
   return why == Renewal::kUpgrade ? "keys upgrade" : "keys rotate";
 }
 
-// Only the backups that this machine can list stay trusted, and it may not reach a keeper's folder.
-// A failure must not keep the cluster on stolen keys.
-void AddGatherStep(const std::string& cluster, const std::vector<engine::Node>& keepers,
-                   engine::Plan* plan) {
-  engine::Step step{.title = "Copy what only a keeper's folder has to its other stores"};
+// A store's logs are cut and signed in its own way, so no other store can stand in for it.
+absl::StatusOr<FoldersOfKeepers> ReadFoldersOfKeepers(const engine::Fleet& fleet,
+                                                      const std::string& cluster,
+                                                      const std::vector<engine::Node>& keepers) {
+  FoldersOfKeepers folders;
   for (const engine::Node& node : keepers) {
-    const std::vector<std::string>& stores = node.keeper->FindCluster(cluster)->stores;
-    const auto is_folder = [&](const std::string& name) {
-      return node.keeper->FindStore(name)->type == config::Store::Type::kFile;
-    };
-    if (stores.size() < 2 || std::ranges::none_of(stores, is_folder)) continue;
-    const std::string command = provision::KeeperCommand(node.setup, "copy", cluster);
-    const auto copy = [command, destination = node.destination](const engine::Doing& doing) {
-      const auto copied =
-          doing.fleet.remote(destination)
-              .Run(provision::HostFunctions() + command, {.timeout = kGatherTimeMax});
-      if (!copied.ok()) {
-        doing.say(fmt::format("warning: what only its folder has will not be trusted: {}",
-                              base::Message(copied.status())));
-      }
-      return absl::OkStatus();
-    };
-    step.tasks.push_back({node.name, node.destination, engine::Call{copy, command}});
+    for (const std::string& name : node.keeper->FindCluster(cluster)->stores) {
+      const std::string& path = node.keeper->FindStore(name)->path;
+      if (path.empty()) continue;
+      const std::string folder = engine::Quote(path);
+      const auto lines = fleet.remote(node.destination)
+                             .Run(fmt::format("[ -d {} ] || exit 0\n{}", folder,
+                                              repository::SignatureLinesScript(folder, cluster)));
+      if (!lines.ok()) return base::Annotate(lines.status(), node.name + ": " + path);
+      if (!lines->empty()) folders.paths.insert(path);
+      folders.signature_lines += *lines;
+    }
   }
-  if (!step.tasks.empty()) plan->steps.push_back(std::move(step));
+  return folders;
 }
 
 class RotationPlanner {
@@ -77,12 +71,17 @@ class RotationPlanner {
       plan->notes = {{"command", RenewalCommand(why_)},
                      {"began", base::Rfc3339(context.env.clock.Wall())},
                      {"signer", ""}};
-      if (why_ == Renewal::kStolen) AddGatherStep(cluster, keepers, plan);
       plan->steps.push_back(BeginStep(context, keepers));
     }
     for (const engine::Node& node : keepers) plan->steps.push_back(KeeperStep(context, node));
-    const auto finish = [this, &context](const engine::Doing&) {
-      return FinishRotation(WithNewKit(context));
+    const auto finish = [this, &context, keepers,
+                         gone = survey.gone](const engine::Doing& doing) -> absl::Status {
+      FoldersOfKeepers folders;
+      if (why_ == Renewal::kStolen) {
+        ASSIGN_OR_RETURN(folders, ReadFoldersOfKeepers(doing.fleet, context.cluster.name, keepers));
+      }
+      RETURN_IF_ERROR(FinishRotation(WithNewKit(context), folders));
+      return RetireKeepersOf(WithNewKit(context), gone, doing.say);
     };
     plan->steps.push_back(
         {.title = why_ == Renewal::kStolen
@@ -101,6 +100,14 @@ class RotationPlanner {
 
   bool Continues(const Context& context, const engine::Survey& survey) const {
     return KitOfEarlierRun(context, survey).has_value();
+  }
+
+  absl::Status RunWithoutHosts(const Context& context, const engine::Progress& say) {
+    if (!kit_.has_value()) {
+      ASSIGN_OR_RETURN(kit_, BeginRotation(context, why_, {{.cluster = context.cluster.name}}));
+      TellOfKit(say, *kit_);
+    }
+    return FinishRotation(WithNewKit(context));
   }
 
  private:
@@ -163,7 +170,7 @@ class RotationPlanner {
       if (!covered) {
         ASSIGN_OR_RETURN(kit_, BeginRotation(context, why_, {found}));
       }
-      TellOfKit(doing, *kit_);
+      TellOfKit(doing.say, *kit_);
       ASSIGN_OR_RETURN(const config::Kit kit, ReadKit(context.env.files, kit_->path));
       RETURN_IF_ERROR(doing.note("kit", base::BaseName(kit_->path)));
       return doing.note("signer", kit.Signer());
@@ -207,10 +214,15 @@ absl::StatusOr<KeepersResult> RotateKeys(const std::vector<Context>& clusters,
                                          const KeepersRequest& request, Renewal why) {
   KeepersResult result;
   RotationPlanner planner(why, &result.kit);
-  const KeeperJob job{.name = why == Renewal::kUpgrade ? "keys upgrade" : "keys rotate",
-                      .is_urgent = why == Renewal::kStolen,
-                      .plan = std::bind_front(&RotationPlanner::Plan, &planner),
-                      .continues = std::bind_front(&RotationPlanner::Continues, &planner)};
+  KeeperJob job{.name = why == Renewal::kUpgrade ? "keys upgrade" : "keys rotate",
+                .is_urgent = why == Renewal::kStolen,
+                .plan = std::bind_front(&RotationPlanner::Plan, &planner),
+                .continues = std::bind_front(&RotationPlanner::Continues, &planner)};
+  if (why == Renewal::kStolen) {
+    job.summary_without_hosts =
+        "no host is left. Its keys are revoked, and the backups made so far stay trusted.";
+    job.run_without_hosts = std::bind_front(&RotationPlanner::RunWithoutHosts, &planner);
+  }
   ASSIGN_OR_RETURN(result.job, RunKeeperJob(clusters, request, job));
   return result;
 }

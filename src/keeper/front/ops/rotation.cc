@@ -149,6 +149,12 @@ class Rotation {
       if (former.ok()) former_[name] = *std::move(former);
     }
 
+    if (why_ == Renewal::kStolen && !earlier.has_value() && WasReplacedBefore()) {
+      context_.messages.Warn(
+          fmt::format("an earlier run has already written a kit in the place of {}. That one is "
+                      "void from now on: store only the one that this run writes",
+                      context_.kit));
+    }
     kit_ = earlier.has_value() ? earlier->second : NextKit();
     std::string path = earlier.has_value() ? earlier->first : context_.kit;
     if (!earlier.has_value() && (NeedsNewKit() || HasNewCluster())) {
@@ -192,6 +198,10 @@ class Rotation {
       return !one.second.empty() && !left_out_.contains(one.first);
     };
     return std::ranges::any_of(keepers_, goes_on) ? absl::OkStatus() : why;
+  }
+
+  bool WasReplacedBefore() const {
+    return std::ranges::any_of(former_, [](const auto& one) { return one.second.kit_replaced; });
   }
 
   // False while the stores of a cluster do not tell.
@@ -410,13 +420,22 @@ absl::Status KeepsStolenKeys(const std::string& cluster, const absl::Status& why
                                           cluster, base::Message(why)));
 }
 
-absl::Status FinishRotation(const Context& context) {
+absl::Status FinishRotation(const Context& context, const FoldersOfKeepers& folders) {
   ASSIGN_OR_RETURN(Authority authority, Authority::Open(context));
   repository::KitRecord& record = authority.record();
   if (!record.revoking.empty()) {
     RETURN_IF_ERROR(CheckBucketsAnswer(context, authority.folders().stores()));
     ASSIGN_OR_RETURN(vault::SignatureMarks marks,
                      repository::CollectSignatures(authority.folders(), record.revoking));
+    ASSIGN_OR_RETURN(vault::SignatureMarks told,
+                     repository::SignaturesInLines(folders.signature_lines, record.revoking));
+    marks.merge(told);
+    for (const repository::OpenedStore& store : authority.folders().stores()) {
+      const std::string& path = context.config.FindStore(store.name)->path;
+      if (store.status.ok() || folders.paths.contains(path)) continue;
+      context.messages.Warn(fmt::format("{}: {}; what only that store has is not trusted any more",
+                                        path, base::Message(store.status)));
+    }
     RETURN_IF_ERROR(repository::ListSignatures(authority.folders(), std::move(marks),
                                                authority.key(), &record));
   }

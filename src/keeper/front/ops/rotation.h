@@ -3,6 +3,7 @@
 // BeginRotation, RenewKeeper and a restart for each keeper, FinishRotation. Blocking; any thread.
 #pragma once
 
+#include <set>
 #include <string>
 #include <vector>
 
@@ -34,8 +35,13 @@ absl::StatusOr<OpenedKit> BeginRotation(const Context& context, Renewal why,
 // The error with which a command ends that has left a cluster out after a theft.
 absl::Status KeepsStolenKeys(const std::string& cluster, const absl::Status& why);
 
+// What the keepers' hosts have told of their folder stores, which this machine may not reach.
+struct FoldersOfKeepers {
+  std::set<std::string> paths;
+  std::string signature_lines;
+};
 // For each cluster, with a context of that result. After a theft it lists what the old keys have
 // signed meanwhile, for the last time. It does nothing where no rotation has begun.
-absl::Status FinishRotation(const Context& context);
+absl::Status FinishRotation(const Context& context, const FoldersOfKeepers& folders = {});
 
 }  // namespace ops

@@ -31,6 +31,15 @@ bool IsSignedObject(std::string_view name) {
       [&](std::string_view ending) { return name.ends_with(ending); });
 }
 
+absl::StatusOr<std::set<std::string>> KeyIdsOf(const std::set<std::string>& signers) {
+  std::set<std::string> key_ids;
+  for (const std::string& signer : signers) {
+    ASSIGN_OR_RETURN(const vault::VerifyingKey key, vault::VerifyingKey::Parse(signer));
+    key_ids.insert(key.Id());
+  }
+  return key_ids;
+}
+
 // Returns whether an object had gone before it was read.
 absl::StatusOr<bool> CollectOnce(const Repository& backups, stores::Store& store,
                                  const std::set<std::string>& key_ids, std::set<std::string>* seen,
@@ -91,11 +100,7 @@ SignatureLists ReadSignatureLists(KitFolders& folders, const vault::VerifyingKey
 
 absl::StatusOr<vault::SignatureMarks> CollectSignatures(const KitFolders& folders,
                                                         const std::set<std::string>& signers) {
-  std::set<std::string> key_ids;
-  for (const std::string& signer : signers) {
-    ASSIGN_OR_RETURN(const vault::VerifyingKey key, vault::VerifyingKey::Parse(signer));
-    key_ids.insert(key.Id());
-  }
+  ASSIGN_OR_RETURN(const std::set<std::string> key_ids, KeyIdsOf(signers));
   vault::SignatureMarks marks;
   for (const OpenedStore& store : folders.stores()) {
     std::set<std::string> seen;
@@ -104,6 +109,31 @@ absl::StatusOr<vault::SignatureMarks> CollectSignatures(const KitFolders& folder
       if (!changed.ok()) return base::Annotate(changed.status(), "store " + store.name);
       if (!*changed) break;
     }
+  }
+  return marks;
+}
+
+// A keeper that runs merges chunks meanwhile, so a file may go, and another come.
+std::string SignatureLinesScript(const std::string& quoted_folder, const std::string& cluster) {
+  return fmt::format(
+      R"sh(cd {0}
+for pass in 1 2; do
+  find . -type f \( -path './{1}[/=]*' -o -path './{2}[/=]*' \) \( -name '*.json' -o -name '*.jsonl' \
+    -o -name '*.manifest' -o -name '*.index' -o -path '*/checkpoints/*' \) \
+    -exec grep -ahos '{{"signature":"[^"]*","signed_by":"[^"]*"}}' {{}} + || true
+done | sort -u
+)sh",
+      quoted_folder, cluster, cluster + std::string(kImportsEnding));
+}
+
+absl::StatusOr<vault::SignatureMarks> SignaturesInLines(std::string_view lines,
+                                                        const std::set<std::string>& signers) {
+  ASSIGN_OR_RETURN(const std::set<std::string> key_ids, KeyIdsOf(signers));
+  vault::SignatureMarks marks;
+  while (const std::optional<std::string_view> line = ledger::TakeLine(&lines)) {
+    const auto claimed = ledger::SignatureOf(std::string(*line) + "\n");
+    if (claimed.has_value() && key_ids.contains(claimed->key_id))
+      marks.insert(vault::MarkOf(claimed->key_id, claimed->signature));
   }
   return marks;
 }

@@ -31,6 +31,12 @@ SignatureLists ReadSignatureLists(KitFolders& folders, const vault::VerifyingKey
 absl::StatusOr<vault::SignatureMarks> CollectSignatures(const KitFolders& folders,
                                                         const std::set<std::string>& signers);
 
+// The same for a folder store on another host: a shell script that prints the signature lines of a
+// cluster there, and those of them that these signers have made. Pure.
+std::string SignatureLinesScript(const std::string& quoted_folder, const std::string& cluster);
+absl::StatusOr<vault::SignatureMarks> SignaturesInLines(std::string_view lines,
+                                                        const std::set<std::string>& signers);
+
 // Adds those that the kit has not listed yet, and names all lists in `record`.
 absl::Status ListSignatures(KitFolders& folders, vault::SignatureMarks marks,
                             const vault::SigningKey& kit, KitRecord* record);
