@@ -129,14 +129,17 @@ class Traffic(contextlib.AbstractContextManager):
         return [write for write in writes if write.kind == kind
                 and found.get(write.name) not in [Write(write.number, step).data for step in range(write.step, self.sent[write.number] + 1)]]
 
+    def lost_now(self, writes):
+        """Those of the writes that a list does not show."""
+        lists = {kind: wait_for(f"a list of {kind}", lambda kind=kind: self.call("GET", kind) or time.sleep(1), seconds=300) for kind in KINDS}
+        return [write for kind, listed in lists.items() for write in self.lost(writes, kind, data_by_name(listed))]
+
     def check(self):
         """Writes succeed, and every acknowledged one shows in a list and has reached the watch."""
         count = len(self.acknowledged)
         wait_for("further writes", lambda: len(self.acknowledged) > count + 4, seconds=300)
         acknowledged = self.acknowledged[:]
-        for kind in KINDS:
-            listed = wait_for(f"a list of {kind}", lambda kind=kind: self.call("GET", kind) or time.sleep(1), seconds=300)
-            lost = self.lost(acknowledged, kind, data_by_name(listed))
-            assert not lost, f"acknowledged writes of {kind} are lost: {lost}"
+        lost = self.lost_now(acknowledged)
+        assert not lost, f"acknowledged writes are lost: {lost}"
         wait_for("the watch to see every write", lambda: not self.lost(acknowledged, "configmaps", self.watched) or time.sleep(0.5), seconds=180)
         assert not self.faults, self.faults

@@ -20,8 +20,9 @@ class Bucket:
             with contextlib.suppress(ConnectionRefusedError), network.connect("127.0.0.1", PORT, timeout=10):
                 return True
 
-        for folder in ("s3/data/backups", "s3/meta"):
-            (network.files / folder).mkdir(parents=True)
+        self.data = network.files / "s3/data"  # each folder in it is a bucket
+        for folder in (self.data / "backups", network.files / "s3/meta"):
+            folder.mkdir(parents=True)
         server = [rig.program("versitygw", "versitygw"), f"--port=127.0.0.1:{PORT}", "--access=tester", "--secret=not-a-secret", "--quiet",
                   "posix", "--sidecar", network.folder / "s3/meta", network.folder / "s3/data"]
         network.at_exit.enter_context(subprocess.Popen(["nsenter", f"--target={network.pid}", "--mount", "--net", "--pid", *server], stdout=subprocess.DEVNULL))
@@ -29,3 +30,7 @@ class Bucket:
         self.relay = network.inside(lambda: StoreRelay(PORT, latency, address=ADDRESS))
         network.at_exit.callback(self.relay.close)
         self.flags = f"--store s3://backups/lab --store-option endpoint={self.relay.url}"
+
+    def folder(self, bucket="backups"):
+        """Where the objects of the store `s3://BUCKET/lab` are files."""
+        return self.data / bucket / "lab"

@@ -46,6 +46,11 @@ def download_newer_release(host, folder):
         host.path(f"{folder}/{stem}-oci.tar").write_bytes(images.engram_image(programs)[1])
 
 
+def install_release(host, folder):
+    """The release in that folder takes the place of a workstation's own."""
+    host.sh(f"rm -r /opt/engram engram-*; mv {folder}/* .; {INSTALL_TARBALL}")
+
+
 def write_image_of_another_user(host, path, name):
     """The workstation's image under that name, for a user who may read no certificate: its server passes every check, and does not start in a pod."""
     (original,) = host.path("/root").glob("engram-*-oci.tar")
