@@ -304,6 +304,22 @@ def test_a_time_at_which_users_may_have_changed_unwatched_is_refused(new_rig: Ne
     r.keeper.restore("latest", "latest")
 
 
+def test_the_moment_after_a_user_was_deleted_on_an_idle_cluster_is_refused(new_rig: NewRig) -> None:
+    r = new_rig("engram")
+    r.client.call("/v3/auth/user/add", {"name": "bob", "options": {"no_password": True}})
+    r.keeper.start().archived(r.client.put("a", "1"))
+    before = datetime.now(UTC).isoformat()
+    # Each look of the keeper is a raft entry.
+    index = int(r.client.call("/v3/maintenance/status", {})["raftIndex"])
+    wait_for("its looks", lambda: int(r.client.call("/v3/maintenance/status", {})["raftIndex"]) >= index + 3)
+    r.client.call("/v3/auth/user/delete", {"name": "bob"})
+    deleted = datetime.now(UTC).isoformat()
+    wait_for("a snapshot without the user", lambda: any("former_rights" in one for one in manifests(r.keeper, "full")))
+    r.keeper.archived(r.client.put("a", "2"))
+    r.keeper.restore(before, "before")
+    assert "users or roles changed" in r.keeper.fails(rig.UNPROVEN, "restore", "--to", deleted, "--data-dir", str(r.folder / "deleted")).err
+
+
 def test_backups_go_on_with_an_empty_writer_file(new_rig: NewRig) -> None:
     r = new_rig("engram")
     r.keeper.ok("backup")

@@ -339,7 +339,7 @@ void ActiveTimeline::RequestSnapshot(std::string why) {
 void ActiveTimeline::OnRights(uint64_t rights) {
   const base::MutexLock lock(mutex_);
   rights_seen_at_ = clock_.Monotonic();
-  rights_watched_.insert(rights);
+  rights_watched_[rights] = clock_.Wall();
   if (const std::optional<catalog::Object>& last = state_.last_full; last && rights != rights_) {
     // The number only counts changes, so after a revert it may stand for others.
     const bool unwatched = rights_ == 0 && rights > capture::RightsOf(0, false) &&
@@ -358,9 +358,10 @@ void ActiveTimeline::OnRights(uint64_t rights) {
   TellWatchedLocked();
 }
 
-bool ActiveTimeline::HasWatchedRights(uint64_t rights) const {
+std::optional<catalog::Time> ActiveTimeline::LastSawRights(uint64_t rights) const {
   const base::MutexLock lock(mutex_);
-  return rights_watched_.contains(rights);
+  const auto seen = rights_watched_.find(rights);
+  return seen == rights_watched_.end() ? std::nullopt : std::optional(seen->second);
 }
 
 base::Duration ActiveTimeline::rights_seen_at() const {

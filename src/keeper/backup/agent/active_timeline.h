@@ -97,8 +97,9 @@ class ActiveTimeline {
   // catalog::Object::rights of the cluster. A change goes into the log's head, and calls for a
   // snapshot.
   void OnRights(uint64_t rights);
-  bool HasWatchedRights(uint64_t rights) const;  // in this process
-  base::Duration rights_seen_at() const;         // by the steady clock
+  // When this process last saw them.
+  std::optional<catalog::Time> LastSawRights(uint64_t rights) const;
+  base::Duration rights_seen_at() const;  // by the steady clock
   enum class SnapshotNeed { kNone, kScheduled, kRequired };
   SnapshotNeed NeedForSnapshot() const;
   // Whether nothing casts doubt on the backups, so that another keeper's snapshot would do.
@@ -154,7 +155,7 @@ class ActiveTimeline {
   bool rights_await_head_ ABSL_GUARDED_BY(mutex_) = false;
   // The last ones that were seen. Each calls for one snapshot at most.
   uint64_t rights_ ABSL_GUARDED_BY(mutex_) = 0;
-  std::set<uint64_t> rights_watched_ ABSL_GUARDED_BY(mutex_);
+  std::map<uint64_t, catalog::Time> rights_watched_ ABSL_GUARDED_BY(mutex_);
   std::set<std::string> storage_versions_ ABSL_GUARDED_BY(mutex_);
   capture::States archive_states_ ABSL_GUARDED_BY(mutex_);
   uint64_t archive_member_ ABSL_GUARDED_BY(mutex_) = 0;  // that sent them

@@ -15,7 +15,6 @@
 #include "capture/sealed_file.h"
 #include "catalog/breaks.h"
 #include "catalog/recordings.h"
-#include "catalog/rights.h"
 #include "client/methods.h"
 #include "proto/rpc.pb.h"
 #include "repository/guard_names.h"
@@ -203,10 +202,11 @@ absl::StatusOr<std::optional<BackupResult>> SnapshotJob::TakeOn(
   if (!IsOfCluster(full.member, before, timeline.state().mark)) return std::nullopt;
 
   catalog::Object object = Describe(timeline, download);
-  if (previous.has_value() && previous->rights != 0 && previous->rights != object.rights &&
-      !timeline.HasWatchedRights(previous->rights)) {
-    object.strain +=
-        fmt::format("{}{}", object.strain.empty() ? "" : "; ", catalog::kRightsUndated);
+  if (previous.has_value() && previous->rights != object.rights) {
+    if (const std::optional<catalog::Time> until = timeline.LastSawRights(previous->rights)) {
+      object.former_rights = previous->rights;
+      object.former_rights_until = *until;
+    }
   }
   if (Prove(timeline, download, previous, &object) && previous.has_value()) {
     // Another history has outgrown the old one unseen.

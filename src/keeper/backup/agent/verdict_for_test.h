@@ -33,7 +33,7 @@ class VerdictTest : public testing::Test {
                                         .last_seen = catalog::SeenAt(at),
                                         .note = result,
                                         .stores = {"disk"}});
-    agent::SetUp tested = SetUpOfSnapshot(known_.inventory.objects.front());
+    agent::SetUp tested = SetUpOfSnapshot(known_.inventory, known_.inventory.objects.front());
     tested.insert(FactOfStore(known_, "disk"));
     known_.inventory.objects.back().tested = tested;
   }

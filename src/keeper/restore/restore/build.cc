@@ -560,8 +560,9 @@ absl::Status CheckFitToServe(const BuiltDb& built) {
   if (!built.rights_changed) return absl::OkStatus();
   return kUnproven.On(base::MakeStatus(
       absl::StatusCode::kFailedPrecondition,
-      "users or roles changed between the snapshot {} and revision {}, which would get the "
-      "snapshot's: add --unproven, and repeat those changes before clients connect",
+      "users or roles changed between the snapshot {} and revision {}, or before a keeper's "
+      "next look. It would get the snapshot's: add --unproven, and check them before clients "
+      "connect",
       built.base, built.bounds.revision));
 }
 

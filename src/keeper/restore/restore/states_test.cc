@@ -215,7 +215,21 @@ TEST_F(HistoriesTest, ARestoreAsksAlsoIfNoKeyWasWrittenAfterUsersOrRolesChanged)
         catalog::Find(inventory_, bounds_.revision + 2, kTimeline, time).value());
   };
   EXPECT_TRUE(IsUnproven(Restore(as_of(changed), {.data_dir = "/out"}).status()));
-  EXPECT_OK(Restore(as_of(changed - base::Duration(1)), {.data_dir = "/out"}));
+
+  // The change came at some time after the keeper's look before.
+  const catalog::Time looked = changed - std::chrono::seconds(10);
+  EXPECT_TRUE(IsUnproven(Restore(as_of(looked), {.data_dir = "/out"}).status()));
+  catalog::Object next = inventory_.objects[0];
+  next.name += "-next";
+  next.last_revision = bounds_.revision + 2;
+  next.first_seen = next.last_seen = {changed, changed};
+  next.rights = 5;
+  next.former_rights = 4;
+  next.former_rights_until = looked;
+  inventory_.objects.push_back(next);
+  EXPECT_TRUE(
+      IsUnproven(Restore(as_of(looked + base::Duration(1)), {.data_dir = "/out"}).status()));
+  EXPECT_OK(Restore(as_of(looked), {.data_dir = "/out"}));
 }
 
 }  // namespace

@@ -211,6 +211,10 @@ struct Object {
   // kFull, kSegment: grows with each change of users, roles or whether auth is on. That of a
   // segment was asked for after its revisions.
   uint64_t rights = 0;
+  // kFull: those of the snapshot before, if they differ, and when this keeper last saw them in the
+  // cluster. 0: it has not.
+  uint64_t former_rights = 0;
+  Time former_rights_until{0};
   // kFull: its digests at those of its earlier revisions at which other snapshots and runs ended,
   // ascending. They show without a download whether it continues their history.
   std::vector<State> passed;

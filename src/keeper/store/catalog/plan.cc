@@ -6,7 +6,6 @@
 #include "base/check.h"
 #include "base/status.h"
 #include "catalog/recordings.h"
-#include "catalog/rights.h"
 #include "catalog/timetable.h"
 
 namespace catalog {
@@ -117,23 +116,23 @@ const Object* BaseOf(const View& view, int64_t revision) {
   return earlier != nullptr ? earlier : any;
 }
 
-// Those of the first snapshot with other ones, if they may have been in force at `time` already.
-std::optional<uint64_t> UndatedRightsAt(const View& view, const Object& base, Time time) {
-  const Object* next = nullptr;
-  for (const Object& o : view.inventory.objects) {
-    if (o.kind != Kind::kFull || o.timeline != view.timeline || o.rights == 0 ||
-        o.rights == base.rights || SeenOf(o).from <= time) {
-      continue;
-    }
-    if (next == nullptr || SeenOf(o).from < SeenOf(*next).from) next = &o;
+// A keeper only sees that users or roles have changed since it last looked. So later ones may have
+// been in force at `time`, unless it still saw those of `base` afterwards.
+uint64_t RightsPossibleAt(const View& view, const Object& base, Time time) {
+  uint64_t later = base.rights;
+  const auto head = view.inventory.rights.find(view.timeline);
+  if (head != view.inventory.rights.end() && head->second.rights != base.rights &&
+      head->second.since > time) {
+    later = head->second.rights;
   }
-  if (next == nullptr || !FollowsUndatedRights(*next)) return std::nullopt;
-  const auto confirms = [&](const Object& o) {
-    return o.timeline == view.timeline && o.rights == base.rights && time <= SeenOf(o).to &&
-           SeenOf(o).to <= SeenOf(*next).from;
-  };
-  if (std::ranges::any_of(view.inventory.objects, confirms)) return std::nullopt;
-  return next->rights;
+  for (const Object& o : view.inventory.objects) {
+    if (o.timeline != view.timeline || o.rights == 0) continue;
+    if (o.former_rights == base.rights && o.former_rights_until >= time) return base.rights;
+    if (SeenOf(o).to < time) continue;
+    if (o.rights == base.rights) return base.rights;
+    later = o.rights;
+  }
+  return later;
 }
 
 // Those of the last snapshot at or below the revision; 0: unknown.
@@ -168,7 +167,7 @@ uint64_t RightsAt(const View& view, const RestorePoint& point) {
   const auto head = view.inventory.rights.find(view.timeline);
   if (head != view.inventory.rights.end()) consider(head->second);
   if (rights != base.rights || !view.as_of.has_value()) return rights;
-  return UndatedRightsAt(view, base, *view.as_of).value_or(rights);
+  return RightsPossibleAt(view, base, *view.as_of);
 }
 
 // `revision` lies in a window.

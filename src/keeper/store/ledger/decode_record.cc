@@ -131,6 +131,8 @@ catalog::Object ReadObject(Fields& in, bool with_parts) {
     o.passed.push_back({.revision = f.Revision("revision"), .digest = f.Id("state")});
   });
   o.rights = in.Count("rights", false);
+  o.former_rights = in.Count("former_rights", false);
+  if (o.former_rights != 0) o.former_rights_until = in.Moment("former_rights_until");
   o.raft_index = in.Count("raft_index", false);
   o.quota_bytes = in.Count("quota_bytes", false);
   o.server_version = in.Text("server_version", false);

@@ -80,6 +80,8 @@ json ObjectJson(const catalog::Object& o) {
         {{"revision", state.revision}, {"state", fmt::format("{:016x}", state.digest)}});
   }
   Put(out, "rights", o.rights);
+  Put(out, "former_rights", o.former_rights);
+  if (o.former_rights != 0) out["former_rights_until"] = base::Rfc3339(o.former_rights_until);
   Put(out, "raft_index", o.raft_index);
   Put(out, "quota_bytes", o.quota_bytes);
   Put(out, "server_version", o.server_version);
