@@ -168,6 +168,85 @@ def test_recover_fails_where_the_plan_can_only_join_two_histories(tmp_path, clea
     assert not host.path(f"{host.data_dir}/member").exists() and not host.member_process()
 
 
+def test_undelete_does_not_choose_a_history(new_rig):
+    r = new_rig("engram")
+    key, value = deployment("shop", "web", 1)
+    Workload(r.client, 1).write([(key, value)])
+    second, _ = archive_and_hide(r)
+    second.start().archived(put_keys(r, "kept", 8))
+    before = now()
+    second.archived(Workload(r.member.client(), 1).write([(key, None)]))
+    second.stop()
+    undelete = ("undelete", "deploy/web", "-n", "shop")
+    second.ok(*undelete)
+    deliver_spool(r)
+    assert second.fails(UNPROVEN, *undelete).err.count("--at TIME") == 2
+    assert "web" in second.ok(*undelete, "--at", before).out
+
+
+def test_a_time_that_no_keeper_watched_says_when_its_state_was_recorded(new_rig):
+    r = new_rig("engram")
+    common = r.client.put("/common", "v")
+    save_copy(r, "image")
+    r.keeper.start().archived(common)
+    r.keeper.kill()
+    put_keys(r, "lost", 6)
+    lost = now()
+    revert(r)
+    r.keeper.start().archived(put_keys(r, "kept", 1))
+    watched = now()
+    r.keeper.archived(put_keys(r, "later", 1))
+    run = r.keeper.ok("export", "--at", lost)
+    assert set(state_in(run)) == {"/common"} and "last recorded before that time" in run.err, run
+    run = r.keeper.ok("export", "--at", watched)
+    assert set(state_in(run)) == keys("kept", 1) and "last recorded before that time" not in run.err, run
+
+
+def test_an_idle_time_before_a_gap_is_not_in_it(new_rig):
+    r = new_rig("engram")
+    r.keeper.start().archived(r.client.put("/common", "v"))
+    then, archived = now(), time.monotonic()
+    wait_for("the keeper to look again", lambda: r.keeper.metric("rpo_seconds") + 1.5 < time.monotonic() - archived)
+    r.keeper.stop()
+    r.client.compact(put_keys(r, "lost", 6))
+    r.keeper.start()
+    wait_for("the gap", lambda: r.keeper.living()["holes"])
+    r.keeper.archived(put_keys(r, "later", 1))
+    assert set(state_in(r.keeper.ok("export", "--at", then))) == {"/common"}
+
+
+def test_a_timeline_without_a_snapshot_hides_no_time(new_rig):
+    r = new_rig("engram")
+    keepers = [r.keeper, r.another_keeper("second")]
+    share_store(*keepers)
+    save_copy(r, "image")
+    newest = put_keys(r, "lost", 6)
+    for keeper in keepers:
+        keeper.start().archived(newest)
+    first = r.keeper.living()["timeline"]
+
+    def follow(revision):
+        wait_for("both keepers", lambda: all(keeper.metric("archived_revision") == revision for keeper in keepers), seconds=90)
+
+    block(r.keeper.store())  # so that each begins a timeline of its own
+    revert(r)
+    follow(r.member.client().put("/common", "v"))
+    follow(put_keys(r, "kept", 1))
+    then = now()
+    follow(put_keys(r, "later", 1))
+    r.member.kill()
+    unblock(r.keeper.store())
+    for keeper in keepers:
+        wait_for("its spool", lambda keeper=keeper: keeper.metric("spool_bytes") == 0, seconds=90)
+        keeper.stop()
+    siblings = [one["timeline"] for one in r.keeper.windows() if one["timeline"] != first]
+    assert len(siblings) == 2
+    for snapshot in (r.keeper.store() / "prod" / siblings[-1]).rglob("*.db.zst.age"):
+        snapshot.unlink()
+    r.keeper.fails(DAMAGED, "verify", "--all")
+    assert set(state_in(r.keeper.ok("export", "--at", then))) == keys("kept", 1)
+
+
 def test_a_revision_that_two_histories_have_names_no_change(new_rig):
     r = new_rig("engram")
     Workload(r.client, 1).write([deployment("shop", "web", 1)])
@@ -324,7 +403,7 @@ def test_a_time_around_a_crash_gives_the_last_state_or_offers_it(new_rig, keeper
     r.keeper.fails(UNPROVEN, "backup")
     if keeper == "survives":
         run = r.keeper.ok("export", "--at", then)
-        assert set(state_in(run)) == keys("lost", 6) and "no keeper is known to have watched" not in run.err
+        assert set(state_in(run)) == keys("lost", 6)
     assert choices(r.keeper, unwatched) == [keys("kept", 8), keys("lost", 6)]
     r.keeper.ok("accept")
     assert "an earlier history has a revision" in r.keeper.ok("export", "--at", str(newest - 3)).err

@@ -229,7 +229,7 @@ class World:
 
         def ask(at, right, must_answer, if_warned=()):
             run = self.r.keeper.run("export", "--at", str(at))
-            warned = "error bar" in run.err or "no keeper is known to have watched" in run.err
+            warned = "error bar" in run.err or "last recorded before that time" in run.err
             if run.code == OK and state_in(run) in right:
                 counts["exact"] += 1
             elif run.code == OK and warned and state_in(run) in if_warned:

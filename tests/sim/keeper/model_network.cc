@@ -187,6 +187,7 @@ class ModelClient final : public client::Client {
       static_cast<pb::LeaseTimeToLiveResponse*>(response)->set_grantedttl(3600);
       return link_.ReachQuorum();
     }
+    if (method == client::kHashKV.name) return absl::UnimplementedError("the model has no hash");
     CHECK(method == client::kRange.name);
     return Range(static_cast<const pb::RangeRequest&>(request),
                  static_cast<pb::RangeResponse*>(response));

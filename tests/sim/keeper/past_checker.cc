@@ -4,6 +4,8 @@
 
 #include <algorithm>
 #include <iterator>
+#include <span>
+#include <string_view>
 #include <variant>
 
 #include "base/check.h"
@@ -156,14 +158,26 @@ PastChecker::Answer PastChecker::Read(const catalog::Target& target,
                                       std::optional<catalog::Timeline> timeline, uint64_t digest) {
   ops::Messages messages;
   const ops::Context host = world_.recovery.context();
-  const ops::Context context{host.env, host.config, host.cluster, messages, host.trust_any_signer};
+  ops::Context context{host.env, host.config, host.cluster, messages, host.trust_any_signer};
   Answer answer;
+  context.command_for_point = [&](const catalog::GoodPoint& choice) {
+    answer.choices.push_back(choice);
+    return catalog::RevisionText(choice.revision, choice.state);
+  };
+  const auto is_told = [&](std::string_view words) {
+    return std::ranges::any_of(messages.all(), [&](const ops::Message& message) {
+      return message.text.find(words) != std::string::npos;
+    });
+  };
   answer.state = [&]() -> absl::StatusOr<State> {
     ASSIGN_OR_RETURN(const catalog::RestorePoint point,
                      world_.site.plant == Plant::kPlanByNumbers
                          ? PlanByNumbers(backups_->inventory(), target, timeline)
                          : ops::FindPoint(context, *backups_, target, timeline, {.state = digest}));
-    answer.uncertain = point.possibly > point.revision || !messages.all().empty();
+    answer.possibly = point.possibly;
+    answer.unwatched = is_told("last recorded before that time");
+    answer.doubts_clocks = (point.shown_twice && point.possibly > point.revision) ||
+                           is_told("clocks differed") || is_told("was set back");
     repository::Fetcher fetcher = backups_->NewFetcher();
     const restore::Materials materials = ops::PlanFor(context, *backups_, point).materials;
     const repository::Environment& env = host.env;
@@ -174,7 +188,14 @@ PastChecker::Answer PastChecker::Read(const catalog::Target& target,
     ASSIGN_OR_RETURN(const Keys keys, KeysIn(host.env, kPastDb));
     return StateOf(point.revision, keys);
   }();
-  ++probes[answer.state.ok() ? "answers" : "refusals"];
+  const char* const kind = std::holds_alternative<catalog::Time>(target)     ? "a time"
+                           : std::holds_alternative<catalog::Latest>(target) ? "latest"
+                           : digest != 0                                     ? "a chosen state"
+                                                                             : "a revision";
+  ++probes[fmt::format("{}: {}", kind,
+                       answer.state.ok()        ? "answers"
+                       : answer.choices.empty() ? "refusals"
+                                                : "choices")];
   if (answer.state.ok() && !WasReal(*answer.state, catalog::Time::max()))
     Fail(15, fmt::format("revision {} has keys that no history had", answer.state->first));
   return answer;
@@ -189,14 +210,19 @@ void PastChecker::Expect(const Answer& answer, const State& wanted, const std::s
   }
 }
 
+bool PastChecker::Offers(const Answer& refusal, const State& state) const {
+  return std::ranges::any_of(refusal.choices, [&](const catalog::GoodPoint& choice) {
+    return choice.revision == state.first &&
+           choice.state == DigestOf(state.first, states_[state.second]);
+  });
+}
+
 // Whether a snapshot of a dispute has another state of that revision, so that a person may be
 // asked.
-bool PastChecker::IsDisputed(const State& state) {
-  return std::ranges::any_of(stored_, [&](const auto& stored) {
-    const Stored all = StoredOn(stored.first, Disputed::kCounted);
-    return std::ranges::any_of(WithRevision(all.recorded, state.first),
-                               [&](const State& other) { return other != state; });
-  });
+bool PastChecker::IsDisputed(const catalog::Timeline& timeline, const State& state) {
+  const Stored all = StoredOn(timeline, Disputed::kCounted);
+  return std::ranges::any_of(WithRevision(all.recorded, state.first),
+                             [&](const State& other) { return other != state; });
 }
 
 // Whether histories with these two states have the same one at a later revision that is stored.
@@ -234,8 +260,11 @@ void PastChecker::AskRevision(const catalog::Timeline& timeline, int64_t revisio
         std::ranges::any_of(stored.ends, [&](const auto& end) {
           return WithRevision(stored.recorded, end.second.first).size() > 1;
         });
-    if (answer.state.ok() || !(one_of_two_ends || IsDisputed(recorded.front())))
+    if (answer.state.ok() || !(one_of_two_ends || IsDisputed(timeline, recorded.front())))
       return Expect(answer, recorded.front(), question);
+    ++probes[one_of_two_ends ? "allowed: a choice for an advised end"
+                             : "allowed: a choice beside a disputed snapshot"];
+    if (!Offers(answer, recorded.front())) Expect(answer, recorded.front(), question);
     return Expect(Read(revision, timeline, DigestOf(revision, states_[recorded.front().second])),
                   recorded.front(), "the chosen state of " + question);
   }
@@ -244,8 +273,20 @@ void PastChecker::AskRevision(const catalog::Timeline& timeline, int64_t revisio
   ++probes["revisions that two histories have"];
   if (answer.state.ok() && HasOtherToOffer(stored, recorded, *answer.state))
     Fail(15, question + " has two states, and one is given without asking");
-  if (answer.state.ok()) return;
+  if (answer.state.ok()) {
+    ++probes["allowed: one of two histories that meet again"];
+    return;
+  }
+  const auto is_hidden = [&](const State& state) {
+    return std::ranges::any_of(recorded, [&](const State& offered) {
+      return Offers(answer, offered) && !HasOtherToOffer(stored, {state}, offered);
+    });
+  };
   for (const State& state : WithRevision(stored.restorable, revision)) {
+    if (!Offers(answer, state) && !is_hidden(state)) {
+      Fail(15, fmt::format("{} does not offer state {}: {}", question, state.second,
+                           base::Message(answer.state.status())));
+    }
     Expect(Read(revision, timeline, DigestOf(revision, states_[state.second])), state,
            "the chosen state of " + question);
   }
@@ -260,8 +301,9 @@ void PastChecker::AskEveryTimeline(int64_t revision) {
   }
   const std::string question = fmt::format("revision {}", revision);
   const Answer answer = Read(revision, std::nullopt);
+  const auto disputes_it = [&](const auto& one) { return IsDisputed(one.first, *recorded.begin()); };
   if (recorded.size() == 1 && stored_.at(current).restorable.contains(*recorded.begin()) &&
-      (answer.state.ok() || !IsDisputed(*recorded.begin()))) {
+      (answer.state.ok() || std::ranges::none_of(stored_, disputes_it))) {
     Expect(answer, *recorded.begin(), question);
   }
   if (!answer.state.ok() || !catalog::IsUnaccepted(backups_->inventory(), current)) return;
@@ -319,7 +361,13 @@ void PastChecker::AskLatest() {
   }
   const Answer answer = Read(catalog::Latest{}, std::nullopt);
   ExpectNoClone(answer);
-  if (!forked.has_value()) return;
+  if (!forked.has_value()) {
+    if (answer.state.ok() && !stored.restorable.empty() &&
+        answer.state->first < stored.restorable.rbegin()->first) {
+      Fail(15, fmt::format("`latest` gives the earlier revision {}", answer.state->first));
+    }
+    return;
+  }
   // A revert that the voters could not confirm is reported as a dispute, which a person accepts.
   // That does not speak for a history that began after members had agreed again.
   catalog::Time agreed{0};
@@ -378,45 +426,71 @@ bool PastChecker::AnotherTimelineGoesOn(const catalog::Timeline& own, catalog::T
 
 void PastChecker::AskTime(catalog::Time time) {
   const std::string question = "the time " + catalog::TimeText(time);
-  std::vector<State> then;  // of each cluster that ran
-  std::optional<State> watched;
+  struct Running {
+    const History* history;
+    State state;
+  };
+  std::vector<Running> running, watched;
   bool clock_in_doubt = false, seems_a_clone = false;
   for (const History& history : histories) {
     if (time < history.began || history.ended <= time) continue;
     const auto newest =
         std::find_if(history.revisions().rbegin(), history.revisions().rend(),
                      [&](const auto& revision) { return WallOf(revision.second) <= time; });
-    then.push_back(StateOf(history, newest->first));
+    running.push_back({&history, StateOf(history, newest->first)});
     const catalog::Object* watcher = WatcherAt(history, time);
-    if (watcher != nullptr && stored_.at(watcher->timeline).restorable.contains(then.back())) {
-      watched = then.back();
-      clock_in_doubt = IsDatedTwice(*watcher, newest->first, time);
-      seems_a_clone = AnotherTimelineGoesOn(watcher->timeline, time);
+    const auto restores = [&](const auto& stored) {
+      return stored.second.restorable.contains(running.back().state);
+    };
+    if (watcher != nullptr && std::ranges::any_of(stored_, restores)) {
+      if (!restores(*stored_.find(watcher->timeline)))
+        ++probes["watched times that only another timeline restores"];
+      watched.push_back(running.back());
+      clock_in_doubt |= IsDatedTwice(*watcher, newest->first, time);
+      seems_a_clone |= AnotherTimelineGoesOn(watcher->timeline, time);
     }
   }
+  if (!watched.empty()) ++probes["times that a run has watched"];
   const Answer answer = Read(time, std::nullopt);
-  if ((seems_a_clone || clock_in_doubt) && !answer.state.ok()) {
-    const std::string choice =
-        catalog::RevisionText(watched->first, DigestOf(watched->first, states_[watched->second]));
-    if (base::Message(answer.state.status()).find(choice) != std::string::npos) return;
+
+  if (!answer.state.ok()) {
+    if (watched.empty()) return;
+    const auto is_offered = [&](const Running& one) { return Offers(answer, one.state); };
+    if (!(running.size() > 1 || seems_a_clone || clock_in_doubt) ||
+        std::ranges::none_of(watched, is_offered)) {
+      return Expect(answer, watched.front().state, question);
+    }
+    if (running.size() == 1) ++probes["allowed: a choice for a watched time"];
+    return;
   }
-  if (watched.has_value() && then.size() == 1 &&
-      !(answer.state.ok() && answer.uncertain && clock_in_doubt)) {
-    ++probes["times that a run has watched"];
-    return Expect(answer, *watched, question);
+  const State& given = *answer.state;
+  if (!WasReal(given, time))
+    return Fail(15, fmt::format("{} gives the later revision {}", question, given.first));
+  if (watched.size() > 1 && !Has(*watched[0].history, watched[1].state) &&
+      !Has(*watched[1].history, watched[0].state)) {
+    return Fail(15, question + " has two watched states, and one is given without asking");
   }
-  if (!answer.state.ok() || std::ranges::count(then, *answer.state) > 0) return;
-  if (!WasReal(*answer.state, time))
-    return Fail(15, fmt::format("{} gives the later revision {}", question, answer.state->first));
-  // A revert that came back to the same state before a keeper looked has left no trace.
-  const bool returned = std::ranges::any_of(histories, [&](const History& history) {
-    const auto again = history.revisions().find(answer.state->first);
-    return again != history.revisions().end() &&
-           std::max(history.began, WallOf(again->second)) > time &&
-           again->second.keys == states_[answer.state->second];
+  if (std::ranges::count(running, given, &Running::state) > 0) return;
+
+  if (!watched.empty()) {
+    if (!clock_in_doubt || !answer.doubts_clocks)
+      return Expect(answer, watched.front().state, question);
+    ++probes["allowed: an earlier state where clocks seem to differ"];
+    return;
+  }
+  const bool in_error_bar = std::ranges::any_of(running, [&](const Running& one) {
+    return given.first < one.state.first && one.state.first <= answer.possibly;
   });
-  if (!answer.uncertain && !returned) {
-    Fail(15, fmt::format("{} gives the earlier revision {} without a word", question,
+  ++probes["unwatched times that give an earlier state"];
+  if (!answer.unwatched && !answer.doubts_clocks && !in_error_bar)
+    Fail(15, fmt::format("{} gives the earlier revision {} without a word", question, given.first));
+}
+
+// A write may be on its way to the keeper, so an earlier state is right too.
+void PastChecker::AskBusyTime(catalog::Time time) {
+  const Answer answer = Read(time, std::nullopt);
+  if (answer.state.ok() && !WasReal(*answer.state, time)) {
+    Fail(15, fmt::format("the time {} gives the later revision {}", catalog::TimeText(time),
                          answer.state->first));
   }
 }
@@ -439,9 +513,17 @@ void PastChecker::Ask(size_t count) {
   if (Load()) {
     ExpectNothingLost();
     AskLatest();
+    for (; moments_asked_ < moments_.size(); ++moments_asked_) AskTime(moments_[moments_asked_]);
     for (size_t i = 0; i < count; ++i) {
       const auto& [timeline, stored] = DrawFrom(stored_, random_);
-      if (!moments_.empty()) AskTime(DrawFrom(moments_, random_));
+      // Retention has left few of the earlier ones.
+      const auto recent = std::ranges::lower_bound(moments_, world_.site.time.Wall() - kWindow);
+      if (recent != moments_.end()) {
+        const std::span<const catalog::Time> moments(recent, moments_.end());
+        AskTime(DrawFrom(moments, random_));
+        AskTime(DrawFrom(moments_, random_));
+        AskBusyTime(DrawFrom(moments, random_) - std::chrono::milliseconds(random_.Below(30'000)));
+      }
       if (stored.recorded.empty()) continue;
       // A state, so that revisions with two are drawn more often.
       const int64_t revision = DrawFrom(stored.recorded, random_).first;

@@ -42,7 +42,7 @@ class PastChecker {
 
   // Nothing has been written for some rounds, so each run that watches has the newest revision.
   void NoteMoment() { moments_.push_back(world_.site.time.Wall()); }
-  // Asks for `latest`, and for so many revisions and times.
+  // Asks for `latest`, for so many revisions and times, and for each moment since the last call.
   void Ask(size_t count);
   // All is well, and has been for some minutes.
   void ExpectAllProven();
@@ -57,13 +57,16 @@ class PastChecker {
   };
   struct Answer {
     absl::StatusOr<State> state;
-    bool uncertain = false;  // it says so
+    int64_t possibly = 0;        // the end of its error bar
+    bool unwatched = false;      // it says when the state was last recorded
+    bool doubts_clocks = false;  // it says that they differed, or that one was set back
+    std::vector<catalog::GoodPoint> choices;  // of a refusal
   };
 
   bool Load();
   enum class Disputed { kLeftOut, kCounted };  // snapshots
   Stored StoredOn(const catalog::Timeline& timeline, Disputed disputed);
-  bool IsDisputed(const State& state);
+  bool IsDisputed(const catalog::Timeline& timeline, const State& state);
   const History& SenderOf(const catalog::Object& object) const;
   State StateOf(int64_t revision, const Keys& keys);
   State StateOf(const History& history, int64_t revision) {
@@ -84,6 +87,8 @@ class PastChecker {
   void AskLatest();
   void ExpectNoClone(const Answer& latest);
   void AskTime(catalog::Time time);
+  void AskBusyTime(catalog::Time time);
+  bool Offers(const Answer& refusal, const State& state) const;
   const catalog::Object* WatcherAt(const History& history, catalog::Time time) const;
   bool IsDatedTwice(const catalog::Object& watcher, int64_t revision, catalog::Time time);
   bool AnotherTimelineGoesOn(const catalog::Timeline& own, catalog::Time time) const;
@@ -95,6 +100,7 @@ class PastChecker {
   base::SeededRandom random_;
   std::vector<Keys> states_;
   std::vector<catalog::Time> moments_;
+  size_t moments_asked_ = 0;
   std::optional<ops::Backups> backups_;
   std::map<catalog::Timeline, Stored> stored_;
   std::set<State> was_restorable_;

@@ -190,12 +190,13 @@ absl::StatusOr<UndeleteResult> RevertChange(const Context& context, const Backup
   return result;
 }
 
-absl::StatusOr<UndeleteResult> UndeleteFrom(const Context& context, Backups backups,
+absl::StatusOr<UndeleteResult> UndeleteFrom(const Context& context, const Backups& all,
                                             const UndeleteRequest& request,
                                             std::optional<undelete::Kubeconfig> kubeconfig,
                                             const absl::Status& caught_up = absl::OkStatus()) {
   if (request.change != 0)
-    RETURN_IF_ERROR(CheckOneHistoryHas(context, backups, request.timeline, request.change));
+    RETURN_IF_ERROR(CheckOneHistoryHas(context, all, request.timeline, request.change));
+  Backups backups = all;
   // A point that is typed chooses its history itself.
   if (request.at.empty()) ops::FollowOneHistory(context, request.timeline, &backups);
   UndeleteResult result;
@@ -204,6 +205,10 @@ absl::StatusOr<UndeleteResult> UndeleteFrom(const Context& context, Backups back
     return RevertChange(context, backups, request, reader, std::move(kubeconfig));
   ASSIGN_OR_RETURN(const Deletions deletions,
                    FindDeletions(context, backups, request, reader, &result));
+  if (request.at.empty()) {
+    RETURN_IF_ERROR(
+        ops::CheckOneHistory(context, all, deletions.timeline, !request.timeline.empty()));
+  }
   ASSIGN_OR_RETURN(const undelete::Plan plan,
                    PlanUndelete(context, backups, request, deletions, reader));
   if (!kubeconfig.has_value()) {
@@ -256,7 +261,7 @@ absl::StatusOr<UndeleteResult> Undelete(const Context& context, const Backups& b
   std::this_thread::sleep_for(std::min<base::Duration>(lag, kArchiveWaitMax) +
                               std::chrono::seconds(1));
   RETURN_IF_ERROR(later.Reload());
-  return UndeleteFrom(context, std::move(later), request, kubeconfig);
+  return UndeleteFrom(context, later, request, kubeconfig);
 }
 
 nlohmann::json ToJson(const UndeleteResult& result) {

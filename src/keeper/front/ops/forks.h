@@ -28,6 +28,8 @@ struct ExactPoint {
   catalog::Seen seen;                      // for a time that `by` has resolved
 };
 
+// A run's digests begin with the revision that it has read, which may lie within a segment.
+bool MayLackDigest(const catalog::Object& segment, int64_t revision);
 // Whether the last segment of a plan may have no digest of its revision.
 bool EndsUnproven(const catalog::RestorePoint& plan);
 
@@ -55,6 +57,12 @@ class Forks {
   absl::StatusOr<ExactPoint> OfTime(catalog::Time time,
                                     const std::optional<catalog::Timeline>& named,
                                     const absl::StatusOr<catalog::RestorePoint>& planned);
+  // Whether a run that went on across `time` had that very state then. Nothing else shows it: a
+  // cluster may have gone on unseen, and have been reverted to the state that was seen before.
+  bool WasWatched(const ExactPoint& exact, catalog::Time time);
+  // The same state on another timeline, if no snapshot of its own leads to it. Keepers that see one
+  // revert at once begin a timeline each, and only one of them may get a snapshot.
+  ExactPoint WhereRestorable(ExactPoint exact);
   // The newest state of the timeline of `newest`, which has its highest revision.
   absl::StatusOr<ExactPoint> OfLatest(const catalog::RestorePoint& newest);
   // Fails if one of TimelinesBeside() has another history than the current timeline, unless the
@@ -67,6 +75,10 @@ class Forks {
  private:
   using Recording = catalog::Recording;
 
+  // The first one of each digest.
+  static std::vector<ExactPoint> DistinctStates(const std::vector<ExactPoint>& points);
+  static bool IsOfDispute(const catalog::Object& snapshot);
+
   const std::vector<Recording>& RecordingsOf(const catalog::Timeline& timeline);
   int64_t FirstDifference(const Recording& a, const Recording& b, int64_t differs_at);
   int64_t NewestShared(const std::vector<const Recording*>& one,
@@ -75,12 +87,19 @@ class Forks {
   std::vector<ExactPoint> Recorded(const catalog::Timeline& timeline, int64_t revision);
   absl::StatusOr<uint64_t> StateByBuilding(const catalog::RestorePoint& point);
   std::optional<ExactPoint> LastStateOf(const catalog::Timeline& timeline);
-  bool Has(const catalog::Timeline& timeline, const ExactPoint& state);
+  const Recording* HolderOf(const catalog::Timeline& timeline, const ExactPoint& state);
+  bool Has(const catalog::Timeline& timeline, const ExactPoint& state) {
+    return HolderOf(timeline, state) != nullptr;
+  }
+  bool Precedes(const ExactPoint& one, const ExactPoint& ahead, catalog::Time time);
+  absl::Status Offering(const absl::Status& refusal, const std::vector<const Recording*>& watchers,
+                        catalog::Time time);
   absl::StatusOr<ExactPoint> BeforeOrAfterBreak(const Recording& last,
                                                 const absl::Status& otherwise);
   void WarnOfAnotherState(const catalog::Timeline& other, const catalog::RestorePoint& point);
   absl::StatusOr<ExactPoint> AsSeenThen(ExactPoint exact, catalog::Time time);
-  ExactPoint WithProof(ExactPoint exact, const Recording* run);
+  ExactPoint WithProof(ExactPoint exact);
+  ExactPoint WithProofOfRun(ExactPoint exact, const Recording& run);
   absl::StatusOr<ExactPoint> SeenBy(const Recording& recording, catalog::Time time);
   absl::StatusOr<ExactPoint> SeenByAll(const std::vector<const Recording*>& observers,
                                        catalog::Time time);
@@ -97,8 +116,9 @@ class Forks {
 // For commands that read a range of changes: takes all but one history of each timeline out of the
 // loaded catalog. Warns if that affects `timeline`, or any if that is empty.
 void FollowOneHistory(const Context& context, const std::string& timeline, Backups* backups);
-// The names of what it would take out of one timeline.
-std::set<std::string> ObjectsOfOtherHistories(const Context& context, const Backups& backups,
-                                              const catalog::Timeline& timeline);
+// For those that write what they find: fails with kUnproven where a person has to choose the
+// history, on `timeline` or, unless that was named, beside it.
+absl::Status CheckOneHistory(const Context& context, const Backups& backups,
+                             const catalog::Timeline& timeline, bool named);
 
 }  // namespace ops

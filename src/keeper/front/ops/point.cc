@@ -242,25 +242,47 @@ absl::StatusOr<catalog::RestorePoint> PlanOf(const catalog::Inventory& inventory
   return planned;
 }
 
+// When a snapshot or a segment had last shown the point by `time`.
+catalog::Time LastSeen(const catalog::Inventory& inventory, const catalog::RestorePoint& point,
+                       catalog::Time time) {
+  catalog::Time last = std::min(point.seen.to, time);
+  for (const catalog::Object& o : inventory.objects) {
+    if (o.timeline == point.timeline && o.last_revision == point.revision &&
+        o.state == point.expected.state && catalog::SeenOf(o).to <= time) {
+      last = std::max(last, catalog::SeenOf(o).to);
+    }
+  }
+  return last;
+}
+
 absl::StatusOr<catalog::RestorePoint> PointOfTime(
     const Context& context, const Backups& backups, catalog::Time time,
     const std::optional<catalog::Timeline>& timeline) {
   const catalog::Inventory& inventory = backups.inventory();
+  // For that, FindAtTime asks the cluster.
+  const bool is_now = context.env.clock.Wall() - time < std::chrono::seconds(1);
   auto planned =
       PointOrFailure(FindAtTime(context, inventory, time, timeline), inventory, time, timeline);
   if (planned.ok()) planned = SettleTime(context, backups, *planned, time, timeline);
   Forks forks(context, backups);
   ASSIGN_OR_RETURN(const ExactPoint exact, forks.OfTime(time, timeline, planned));
-  ASSIGN_OR_RETURN(catalog::RestorePoint point, PlanOf(inventory, exact, planned, time));
+  ASSIGN_OR_RETURN(catalog::RestorePoint point, PlanOf(inventory, forks.WhereRestorable(exact), planned, time));
   if (exact.by != nullptr) {
     // One run's clock has resolved it. What looked like other clocks was another history.
     point.shown_twice = false;
+    point.clocks_differ_by = catalog::Time(0);
     point.seen = exact.seen;
-  } else if (point.clocks_differ_by > catalog::Time(0)) {
+  }
+  if (point.clocks_differ_by > catalog::Time(0)) {
     context.messages.Warn(
         fmt::format("the keepers' clocks differed by {} or more at that time, so the earliest "
                     "revision that fits is used: `changes` shows the revisions, and --to takes one",
                     text::SpanText(point.clocks_differ_by)));
+  } else if (!is_now && !forks.WasWatched(exact, time)) {
+    context.messages.Note(fmt::format(
+        "this is the state that was last recorded before that time, at {}; writes that a revert "
+        "has undone since would have left no trace",
+        text::TimeText(LastSeen(inventory, point, time))));
   }
   return point;
 }

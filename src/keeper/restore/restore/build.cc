@@ -389,6 +389,18 @@ std::vector<std::string> NamesIn(const Materials& materials) {
 std::optional<Materials> ByDigests(repository::Fetcher& fetcher, const Materials& wanted,
                                    const std::set<std::vector<std::string>>& failed,
                                    catalog::Inventory* inventory) {
+  // Runs without digests may lead to many snapshots of another history, and use up all attempts.
+  if (failed.size() == 2 && wanted.expected.last_run == 0) {
+    catalog::Parts holders = catalog::PartsOf(*inventory, wanted.base.timeline);
+    std::erase_if(holders.fulls, [&](const catalog::Object* full) {
+      return full->last_revision <= wanted.revision || failed.contains({full->name});
+    });
+    if (const catalog::Object* holder = catalog::ChooseBase(holders, {}, wanted.revision)) {
+      return MaterialsLike(
+          wanted, *inventory,
+          {.timeline = holder->timeline, .base = holder, .revision = wanted.revision});
+    }
+  }
   RecordedStates states(*inventory, fetcher);
   while (const std::optional<catalog::RestorePoint> point =
              states.Trace(wanted.base.timeline, wanted.revision, wanted.expected.state,

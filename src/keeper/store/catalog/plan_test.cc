@@ -188,10 +188,23 @@ TEST(Plan, ATargetInAHoleNamesItAndWhatIsNear) {
   EXPECT_EQ(in.hole.why, "compacted at 20");
   ASSERT_TRUE(in.below && in.above);
   EXPECT_EQ(in.below->revision, 10);
-  EXPECT_EQ(in.below->time, At(110));
+  EXPECT_EQ(in.below->time, At(111));
   EXPECT_EQ(in.above->revision, 21);
   // What was there at 200 s may have been any of the lost ones.
   EXPECT_EQ(HoleOf(inventory, At(200)).below->revision, 10);
+}
+
+TEST(Plan, ATimeBeforeAHoleBeganIsNotInIt) {
+  Inventory inventory = Of({Full(5, 10, 110), Full(21, 30, 300)});
+  inventory.holes.push_back({.timeline = kFirst,
+                             .first_revision = 11,
+                             .last_revision = 20,
+                             .from = At(200),
+                             .to = At(290)});
+  const RestorePoint idle = PointOf(inventory, At(199));
+  EXPECT_EQ(idle.revision, 10);
+  EXPECT_EQ(idle.possibly, 10);
+  EXPECT_EQ(HoleOf(inventory, At(201)).revision, 11);
 }
 
 TEST(Plan, OneRevisionTooFarIsNoHole) {

@@ -66,9 +66,13 @@ Timetable::Timetable(const Inventory& inventory, const Timeline& timeline,
     newest_revision_ = std::max(newest_revision_, up_to->second);
   }
   for (const Hole& hole : inventory.holes) {
-    // A hole says that its revisions existed, whatever became of them.
-    if (hole.timeline == timeline)
-      newest_revision_ = std::max(newest_revision_, hole.last_revision);
+    if (hole.timeline != timeline) continue;
+    // A hole says that its revisions existed, whatever became of them, and until when they did not.
+    newest_revision_ = std::max(newest_revision_, hole.last_revision);
+    const int64_t before = hole.first_revision - 1;
+    const Seen seen{.from = hole.from, .to = hole.from};
+    if (Given(seen) && writers_behind_.empty())
+      looks_.push_back({before, before + 1, seen, before, seen, {}, /*saw_it=*/false});
   }
   Settle();
 }
