@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
 """The keeper backs up and restores a db that is larger than the memory that it may use. The values do not compress.
 
-Prints one JSON object. Needs four times the db's size on the disk. Status 77: skipped, no Go 1.26 or no control groups.
+Prints one JSON object. Needs four times the db's size on the disk. Status 77: skipped, no Go 1.27 or no control groups.
 """
 import argparse
 import functools

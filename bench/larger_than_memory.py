@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
 """One member whose db is larger than its memory, half of it history: the time to start, and the p99 of puts beside each long scan.
 
-Prints one JSON object. Status 77: skipped, no Go 1.26 or no control groups.
+Prints one JSON object. Status 77: skipped, no Go 1.27 or no control groups.
 """
 import argparse
 import json

@@ -19,9 +19,11 @@ endif()
 # Designated initialisers leave members to their defaults on purpose.
 set(ENGRAM_WARNINGS -Wall -Wextra -Wconversion -Wshadow ${ENGRAM_WERROR} -Wno-missing-field-initializers)
 if(CMAKE_CXX_COMPILER_ID STREQUAL "GNU")
-  # GCC 12 reports false positives of these in inlined standard library code.
+  # GCC reports false positives of these in inlined standard library code.
   list(APPEND ENGRAM_WARNINGS -Wno-restrict -Wno-maybe-uninitialized -Wno-stringop-overflow -Wno-array-bounds
        -Wno-stringop-overread -Wno-dangling-pointer)
+  # Debian's Abseil includes <ciso646>, which has a #warning.
+  list(APPEND ENGRAM_WARNINGS -Wno-cpp)
 else()
   # As in GCC, where it is not part of -Wconversion.
   list(APPEND ENGRAM_WARNINGS -Wno-sign-conversion)

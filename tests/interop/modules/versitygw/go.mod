@@ -1,6 +1,6 @@
 module engram.test/interop/versitygw
 
-go 1.26
+go 1.27.0
 
 require github.com/versity/versitygw v1.8.0
 
