@@ -14,6 +14,12 @@ GLIBC_PARTS = ["libdl.so.2", "libnss_compat.so.2", "libpthread.so.0", "libresolv
 
 
 def find(build: Build, pattern: str) -> list[Path]:
+    if pattern in build.gcc_libraries:
+        # For a file that it does not have, GCC prints the bare name.
+        file = Path(run(build.compiler("CXX"), f"-print-file-name={pattern}").strip())
+        if not file.is_absolute():
+            raise SystemExit(f"package: {build.compiler('CXX')} has no {pattern}; build with a GCC that has its shared libraries")
+        return [file]
     for folder in ("lib", "usr/lib"):
         if found := sorted((build.sysroot / folder / build.triplet).glob(pattern)):
             return found
@@ -22,12 +28,13 @@ def find(build: Build, pattern: str) -> list[Path]:
 
 @dataclass
 class Libraries:
+    build: Build
     loader: Path  # as the programs name it
     files: dict[str, Path]  # the shared libraries by soname, with the loader
-    packages: list[str]  # of those, and of what is linked statically
+    packages: list[str]  # Debian's, of those and of what is linked statically
 
     @staticmethod
-    def of(build: Build, programs: list[Path]) -> "Libraries":
+    def of(build: Build, programs: list[Path]) -> Libraries:
         headers = run("readelf", "--wide", "--program-headers", "--dynamic", "--notes", *programs)
         (loader,) = map(Path, set(re.findall(r"program interpreter: (.*)\]", headers)))
         # cmake/static.cmake writes this note.
@@ -38,12 +45,15 @@ class Libraries:
             files |= {soname: find(build, soname)[0] for soname in wanted}
             headers = run("readelf", "--wide", "--dynamic", *(files[soname] for soname in wanted))
         header_only = [package for program in programs for package in HEADER_ONLY_PACKAGES.get(program.name, [])]
-        return Libraries(loader, files, sorted({*owners(build, [*files.values(), *archives]), *header_only}))
+        debians = [file for soname, file in files.items() if soname not in build.gcc_libraries]
+        return Libraries(build, loader, files, sorted({*owners(build, [*debians, *archives]), *header_only}))
 
     def copy_to(self, folder: Path, mode: int = 0o644) -> None:
         folder.mkdir(parents=True, exist_ok=True)
         for soname, file in self.files.items():
             shutil.copyfile(file, folder / soname)
+            if soname in self.build.gcc_libraries:
+                self.build.strip(folder / soname)
             (folder / soname).chmod(0o755 if soname == self.loader.name else mode)
 
 

@@ -25,9 +25,9 @@ class Command:
     text: str
     usage: str
     flags: list[Flag]
-    commands: list["Command"] = field(default_factory=list)
+    commands: list[Command] = field(default_factory=list)
 
-    def walk(self) -> Iterator["Command"]:
+    def walk(self) -> Iterator[Command]:
         yield self
         for command in self.commands:
             yield from command.walk()

@@ -1,7 +1,7 @@
 """The RPM packages. They take their descriptions and scripts from debian/."""
 from pathlib import Path
 
-from notices import describe, write_notices
+from notices import describe, gcc_version, write_notices
 from staging import HERE, Build, run, write
 from system_package import COMPONENTS, maintainer_script, stage
 
@@ -29,6 +29,8 @@ def build_rpm(build: Build, package: str, work: Path, out: Path) -> None:
     summary, *description = (line.strip() for line in control.split("Description: ")[1].splitlines())
     relations = [line for line in control.splitlines() if line.startswith(("Recommends: ", "Suggests: "))]
     relations += sorted({f"Provides: bundled({part.source})" for part in describe(build, bundled)})
+    if build.gcc_libraries:
+        relations.append(f"Provides: bundled(gcc) = {gcc_version(build)}")
     scripts = {name: maintainer_script(name, package).replace("deb-systemd-invoke", "systemctl").replace("%", "%%") for name in ("postinst", "prerm", "postrm")}
     write(work / "spec", (HERE / "rpm.spec").read_text().format(
         package=package, version=build.version, summary=summary, description="\n".join(description), relations="\n".join(relations),

@@ -33,7 +33,7 @@ class Build:
     sysroot: Path  # has the Debian packages that it was built with
 
     @staticmethod
-    def read(directory: Path) -> "Build":
+    def read(directory: Path) -> Build:
         """Takes the versions from the server itself, so that a package cannot be labelled differently from its content."""
         server = directory / "bin/engram"
         architecture = "arm64" if "AArch64" in run("readelf", "--file-header", server) else "amd64"
@@ -56,6 +56,15 @@ class Build:
     def dpkg_query(self) -> list[str]:
         return ["dpkg-query", f"--admindir={self.sysroot / 'var/lib/dpkg'}"]
 
+    @property
+    def gcc_libraries(self) -> list[str]:
+        """The libraries that come with the compiler and not from Debian. The cross compiler is Debian's, so its libraries are in the sysroot."""
+        return ["libgcc_s.so.1", "libstdc++.so.6"] if self.sysroot == Path("/") else []
+
+    def compiler(self, language: str) -> str:
+        """The one that CMake used for "C" or "CXX"."""
+        return str(re.findall(rf"^CMAKE_{language}_COMPILER:\w+=(.*)$", (self.directory / "CMakeCache.txt").read_text(), re.M)[0])
+
     def program(self, name: str) -> Path:
         return self.directory / "bin" / name
 
@@ -66,9 +75,10 @@ class Build:
         for program in (root / prefix.lstrip("/") / "bin").iterdir():
             self.strip(program)
 
-    def strip(self, program: Path) -> None:
-        """The daemons keep their function names, for stack traces."""
-        run(f"{self.triplet}-strip", "--strip-debug" if program.name in ("engram", "engram-keeper") else "--strip-all", program)
+    def strip(self, file: Path) -> None:
+        """The daemons keep their function names, for stack traces. A compiler may have added its own folder to the search path."""
+        run(f"{self.triplet}-strip", "--strip-debug" if file.name in ("engram", "engram-keeper") else "--strip-all", file)
+        run("patchelf", "--remove-rpath", file)
 
 
 def write(path: Path, text: str, mode: int = 0o644) -> None:

@@ -20,8 +20,9 @@ def build_tarball(build: Build, work: Path, out: Path) -> None:
     libraries.copy_to(private)
     write_notices(build, "engram", libraries.packages, root / "share/engram/licenses")
 
-    run(f"{build.triplet}-gcc", "-O2", "-Wall", "-Wextra", "-Werror", "-static-pie", "-s", "-L", build.sysroot / "usr/lib" / build.triplet,
+    run(build.compiler("C"), "-O2", "-Wall", "-Wextra", "-Werror", "-static-pie", "-L", build.sysroot / "usr/lib" / build.triplet,
         HERE / "launcher.c", "-o", work / "launcher")
+    build.strip(work / "launcher")  # a static program with a search path crashes at its start
     (root / "bin").rename(private / "programs")
     (root / "bin").mkdir()
     for program in PROGRAMS:
