@@ -19,7 +19,7 @@ def path_of(test):
 
 
 def merge(parts, into):
-    subprocess.run(["llvm-profdata", "merge", "--sparse", "-o", into, *parts], check=True)
+    subprocess.run(["llvm-profdata-22", "merge", "--sparse", "-o", into, *parts], check=True)
 
 
 def record(checkout, test):
@@ -51,7 +51,7 @@ def export(checkout, tests):
     with tempfile.NamedTemporaryFile() as merged:
         merge(map(path_of, tests), merged.name)
         # It always warns of mismatched data, since each program has its own `main`. A function that has changed counts as not run.
-        run = subprocess.run(["llvm-cov", "export", "--skip-functions", f"--instr-profile={merged.name}", "engram", "--object=engram-keeper",
+        run = subprocess.run(["llvm-cov-22", "export", "--skip-functions", f"--instr-profile={merged.name}", "engram", "--object=engram-keeper",
                               *(TREE / file for file in FILES)], cwd=checkout / "build/release/bin", capture_output=True, text=True)
     assert run.returncode == 0, run.stderr
     return {os.path.relpath(file["filename"], TREE): file for file in json.loads(run.stdout)["data"][0]["files"]}
