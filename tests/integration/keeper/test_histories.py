@@ -1,14 +1,16 @@
 """Two histories: each is found wherever the backups have it, a person is asked, and no reader mixes them."""
 import json
+import re
 import shlex
 import shutil
+import subprocess
 import time
 
 import pytest
 from generated_history import Workload, deployment
 from harness.db_file import without_checksums
 from harness.ssh_hosts import MANIFESTS, Plane
-from rig import DAMAGED, OK, UNPROVEN, USAGE, Member, wait_for
+from rig import DAMAGED, OK, UNPROVEN, USAGE, Member, program, wait_for
 from test_compacted_position import SERVERS, rig_of
 from test_membership import share_store
 from test_recover import hold
@@ -166,6 +168,40 @@ def test_recover_fails_where_the_plan_can_only_join_two_histories(tmp_path, clea
     run = plane.run("--yes", "--to", newest)
     assert run.returncode in (DAMAGED, UNPROVEN) and "proof failed" in run.stderr, run
     assert not host.path(f"{host.data_dir}/member").exists() and not host.member_process()
+
+
+def test_a_revision_from_before_a_restore_names_the_earlier_history(new_rig):
+    r = new_rig("engram")
+    common = r.client.put("/common", "v")
+    r.keeper.start().archived(put_keys(r, "lost", 6))
+    r.keeper.stop()
+    r.replace(r.keeper.restore(common, "restored", "--no-bump")[0])
+    r.keeper.start().archived(put_keys(r, "kept", 8))
+    run = r.keeper.ok("export", "--at", str(common + 3))
+    assert set(state_in(run)) == keys("kept", 3) and "an earlier history has a revision" in run.err, run
+    assert "an earlier history" not in r.keeper.ok("export", "--at", str(common + 7)).err
+
+
+def test_a_bumped_revision_counts_as_no_writes(new_rig):
+    r = new_rig("engram")
+    second, _ = archive_and_hide(r)
+    put_keys(r, "kept", 8)
+    second.ok("backup")
+    subprocess.run([program("etcd", "etcdctl"), "--endpoints", r.member.url, "snapshot", "save", r.folder / "saved"], check=True, capture_output=True)
+    r.member.wipe()
+    peer = f"http://127.0.0.1:{r.member.peer_port}"
+    subprocess.run([program("etcd", "etcdutl"), "snapshot", "restore", r.folder / "saved", "--data-dir", r.member.data_dir, "--name", "default",
+                    "--initial-cluster", f"default={peer}", "--initial-advertise-peer-urls", peer, "--bump-revision", "50000000", "--mark-compacted"],
+                   check=True, capture_output=True)
+    r.member.start()
+    for _ in range(60):
+        r.member.client().grant(600)
+    put_keys(r, "bumped", 2)
+    second.ok("backup")
+    deliver_spool(r)
+    refusal = second.fails(UNPROVEN, "export", "--at", "latest")
+    counts = [int(count.replace(",", "")) for count in re.findall(r"([\d,]+) writes? or more", refusal.err)]
+    assert "–50000" in refusal.err and 6 in counts and max(counts) <= 10, refusal
 
 
 def test_undelete_does_not_choose_a_history(new_rig):

@@ -34,8 +34,8 @@ const Value* Decoded(const ledger::Place& place, std::string_view bytes,
   };
   thread_local std::unordered_multimap<size_t, Entry> entries;
   // The signature is at the end.
-  const size_t hash =
-      std::hash<std::string_view>()(bytes.substr(bytes.size() - std::min<size_t>(bytes.size(), 64)));
+  const size_t hash = std::hash<std::string_view>()(
+      bytes.substr(bytes.size() - std::min<size_t>(bytes.size(), 64)));
   for (auto [one, end] = entries.equal_range(hash); one != end; ++one) {
     const Entry& e = one->second;
     if (e.bytes == bytes && e.range == range && e.trusted == trusted &&
@@ -47,7 +47,8 @@ const Value* Decoded(const ledger::Place& place, std::string_view bytes,
   absl::StatusOr<Value> value = decode();
   if (!value.ok()) return nullptr;
   if (entries.size() >= kDecodedMax) entries.clear();
-  return &entries.emplace(hash, Entry{std::string(bytes), place, range, trusted, *std::move(value)})
+  return &entries
+              .emplace(hash, Entry{std::string(bytes), place, range, trusted, *std::move(value)})
               ->second.value;
 }
 
@@ -59,8 +60,9 @@ absl::StatusOr<ledger::Chunk> CachedDecodeChunk(const ledger::Place& place, std:
                                                 const Signers& trusted) {
   // The known lines make no difference to a chunk that continues them.
   if (known.last() + 1 == range.first) {
-    const ledger::Chunk* const chunk = Decoded<ledger::Chunk>(
-        place, bytes, range, trusted, [&] { return RealDecodeChunk(place, bytes, range, {}, trusted); });
+    const ledger::Chunk* const chunk = Decoded<ledger::Chunk>(place, bytes, range, trusted, [&] {
+      return RealDecodeChunk(place, bytes, range, {}, trusted);
+    });
     base::Digest previous{};
     if (chunk != nullptr &&
         (range.first == 1 || (base::ParseDigest(chunk->records.front().previous, &previous) &&

@@ -301,7 +301,9 @@ void PastChecker::AskEveryTimeline(int64_t revision) {
   }
   const std::string question = fmt::format("revision {}", revision);
   const Answer answer = Read(revision, std::nullopt);
-  const auto disputes_it = [&](const auto& one) { return IsDisputed(one.first, *recorded.begin()); };
+  const auto disputes_it = [&](const auto& one) {
+    return IsDisputed(one.first, *recorded.begin());
+  };
   if (recorded.size() == 1 && stored_.at(current).restorable.contains(*recorded.begin()) &&
       (answer.state.ok() || std::ranges::none_of(stored_, disputes_it))) {
     Expect(answer, *recorded.begin(), question);

@@ -10,6 +10,7 @@
 #include "agent/history.h"
 #include "base/status.h"
 #include "catalog/breaks.h"
+#include "catalog/coverage.h"
 #include "catalog/timetable.h"
 #include "catalog/windows.h"
 #include "maintenance/scratch.h"
@@ -170,10 +171,21 @@ absl::StatusOr<ExactPoint> Forks::Choose(const std::string& what,
       last = end_of(choice).last;
       to = std::max(from, end_of(choice).EndedAt());
     }
+    // Only what was recorded counts: a restore may have bumped the revision.
+    std::vector<catalog::Range> recorded;
+    const catalog::Histories& histories = reader_.Compared(choice.timeline);
+    for (const Recording& one : histories.recordings()) {
+      if (choice.by != nullptr && &histories.EndOf(one) != &end_of(choice)) continue;
+      const catalog::Range own{std::max(first, one.Oldest() + 1), std::min(last, one.last)};
+      if (own.first <= own.last) recorded.push_back(own);
+    }
+    uint64_t writes = 0;
+    for (const catalog::Range& range : catalog::Merge(recorded))
+      writes += static_cast<uint64_t>(range.last - range.first + 1);
     message += fmt::format(
         "\n  {} or more, revisions {}–{}, seen {} to {}:\n    {}",
-        text::Counted(static_cast<uint64_t>(last - first + 1), "write"), first, last,
-        text::TimeText(from), text::TimeText(to),
+        text::Counted(std::max<uint64_t>(writes, 1), "write"), first, last, text::TimeText(from),
+        text::TimeText(to),
         CommandFor(context_, {choice.timeline, choice.revision, to, choice.expected.state}));
   }
   return Failure(kUnproven, message);
@@ -182,7 +194,6 @@ absl::StatusOr<ExactPoint> Forks::Choose(const std::string& what,
 // `accept` has chosen the current timeline, but a person may have read the number in an earlier
 // one.
 void Forks::WarnOfAnotherState(const catalog::Timeline& other, const catalog::RestorePoint& point) {
-  if (other.cluster_id != point.timeline.cluster_id) return;
   const auto is_shared = [&](const ExactPoint& one) { return Has(point.timeline, one); };
   if (std::ranges::all_of(DistinctStates(Recorded(other, point.revision)), is_shared)) return;
   context_.messages.Warn(
@@ -216,8 +227,7 @@ absl::StatusOr<ExactPoint> Forks::OfRevision(const catalog::RestorePoint& point,
     const bool needs_digest = plans.size() > 1 || chosen != 0 || EndsUnproven(plan);
     const bool disputed = plan.base != nullptr && plan.segments.empty() && IsOfDispute(*plan.base);
     if (recorded.empty() && (needs_digest || disputed)) {
-      recorded = DistinctStates(
-          {WithProof({plan.timeline, plan.revision, {}, plan.revision})});
+      recorded = DistinctStates({WithProof({plan.timeline, plan.revision, {}, plan.revision})});
       // What looked like a member's wrong value may be a second history.
       if (disputed && !recorded.empty()) {
         const Recording base{{plan.base}, plan.base->last_revision, plan.base->last_revision};
@@ -284,7 +294,8 @@ std::optional<ExactPoint> Forks::LastStateOf(const catalog::Timeline& timeline) 
   return ExactPoint{timeline, last->last, {last->back().state}, last->last, last};
 }
 
-const catalog::Recording* Forks::HolderOf(const catalog::Timeline& timeline, const ExactPoint& state) {
+const catalog::Recording* Forks::HolderOf(const catalog::Timeline& timeline,
+                                          const ExactPoint& state) {
   if (state.expected.state == 0) return nullptr;
   std::vector<ExactPoint> recorded = DistinctStates(Recorded(timeline, state.revision));
   if (recorded.empty()) recorded = {WithProof({timeline, state.revision})};

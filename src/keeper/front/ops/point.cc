@@ -266,7 +266,8 @@ absl::StatusOr<catalog::RestorePoint> PointOfTime(
   if (planned.ok()) planned = SettleTime(context, backups, *planned, time, timeline);
   Forks forks(context, backups);
   ASSIGN_OR_RETURN(const ExactPoint exact, forks.OfTime(time, timeline, planned));
-  ASSIGN_OR_RETURN(catalog::RestorePoint point, PlanOf(inventory, forks.WhereRestorable(exact), planned, time));
+  ASSIGN_OR_RETURN(catalog::RestorePoint point,
+                   PlanOf(inventory, forks.WhereRestorable(exact), planned, time));
   if (exact.by != nullptr) {
     // One run's clock has resolved it. What looked like other clocks was another history.
     point.shown_twice = false;
