@@ -40,7 +40,7 @@ class Subject(contextlib.AbstractContextManager["Subject"]):
         self.keys, self.numbers = keys, itertools.count(1000)
         self.server = Server(folder, program, ["--bcrypt-cost=4", "--quota-backend-bytes=8000000000"])
 
-    def __enter__(self) -> "Subject":
+    def __enter__(self) -> Subject:
         with contextlib.ExitStack() as stack:
             stack.callback(self.server.start(wait=False).kill)
             wait_for("the server", lambda: self.server.says("ready to serve client requests") and self.is_up())

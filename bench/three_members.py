@@ -36,7 +36,7 @@ class Member:
         self.context = ssl.create_default_context(cafile=folder / "ca.pem")
         self.context.load_cert_chain(folder / "client.pem", folder / "client.key")
 
-    def start(self, members: list["Member"], state: str) -> None:
+    def start(self, members: list[Member], state: str) -> None:
         tls = ["cert-file=server.pem", "key-file=server.key", "trusted-ca-file=ca.pem", "client-cert-auth"]
         command = [self.program, f"--name={self.name}", f"--data-dir={self.name}", f"--quota-backend-bytes={8 << 30}",
                    f"--listen-client-urls=https://{self.endpoint}", f"--advertise-client-urls=https://{self.endpoint}",

@@ -79,7 +79,8 @@ def all_hosts_are_lost(site):
     age = max((lost_at - traffic.times[write] for write in lost), default=0)
     print(f"{len(lost)} of {len(acknowledged)} acknowledged writes are lost, of the last {age:.1f} s", flush=True)
     assert age < PRODUCTION_RPO_SECONDS
-    traffic.acknowledged[:] = [write for write in traffic.acknowledged if traffic.times[write] < lost_at - PRODUCTION_RPO_SECONDS or traffic.times[write] > lost_at + 1]
+    traffic.acknowledged[:] = [write for write in traffic.acknowledged
+                               if traffic.times[write] < lost_at - PRODUCTION_RPO_SECONDS or traffic.times[write] > lost_at + 1]
     assert site.laptop.sh("ls recovery-kit*").split() == ["recovery-kit"]
     check_fleet(site)
     check_first_day(site)

@@ -29,7 +29,7 @@ class SystemdHost(Host):
         self.groups = groups
         network.hosts.append(self)
 
-    def start(self) -> "SystemdHost":
+    def start(self) -> SystemdHost:
         self.boots += 1
         group = self.groups / self.link
         group.mkdir()

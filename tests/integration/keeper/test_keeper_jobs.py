@@ -336,9 +336,9 @@ def test_a_cluster_that_is_lost_during_a_revocation_is_recovered_whole_and_not_w
     plane = new_plane(("m1",), units=True)
     (old,) = plane.members
     operator.protect(plane)
-    with operator.start(*job(operator, plane, "keys", "rotate", "--stolen", "--yes")) as process:
-        with plane.hook(f"""case $2 in *engram-keeper.restart*) [ ! -e {operator.kit}-2 ] || {{ kill -KILL {process.pid}; exit 255; }};; esac"""):
-            process.communicate()
+    with (operator.start(*job(operator, plane, "keys", "rotate", "--stolen", "--yes")) as process,
+          plane.hook(f"""case $2 in *engram-keeper.restart*) [ ! -e {operator.kit}-2 ] || {{ kill -KILL {process.pid}; exit 255; }};; esac""")):
+        process.communicate()
     assert process.returncode == -signal.SIGKILL
     kit = operator.folder / "recovery-kit-2"
     plane.put("/meanwhile")

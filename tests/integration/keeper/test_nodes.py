@@ -54,7 +54,7 @@ class Node:
     def init(self, *flags: object, code: int = OK) -> Run:
         return self.plain("init", "--host-root", self.root, "--dir", self.dir, *flags, code=code)
 
-    def join(self, command: str, first: "Node", code: int = OK) -> Run:
+    def join(self, command: str, first: Node, code: int = OK) -> Run:
         """On real nodes the paths are the same."""
         return self.plain(*shlex.split(command.replace(str(first.root), str(self.root)))[1:], code=code)
 
