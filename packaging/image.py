@@ -102,7 +102,7 @@ def compress(layer: Path, compression: str) -> Path:
     if compression == "gzip":
         return gzip(layer)
     # A window of 32 MiB finds the code that the programs have in common.
-    run("zstd", "--quiet", "-9", "--long=25", layer)
+    run("zstd", "--quiet", "-19", "--long=25", layer)
     return layer.with_name(layer.name + ".zst")
 
 

@@ -81,12 +81,19 @@ def test_they_replace_the_packages_that_used_the_systems_libraries(debian, dist,
     else:
         run("git", "-C", ROOT, "archive", "--output", tmp_path / "old.tar", "e091f35", "packaging")
         run("tar", "-xf", "old.tar", cwd=tmp_path)
+        # Today's programs need the compiler's libraries, which no Debian package has. The machine has them until the upgrade.
+        script = tmp_path / "packaging/deb.py"
+        script.write_text(script.read_text().replace('"--warnings=0"', '"--warnings=0", "--ignore-missing-info"'))
+        for library in ("libgcc_s.so.1", "libstdc++.so.6"):
+            shutil.copy(run("g++", f"-print-file-name={library}").strip(), debian.path("/usr/local/lib"))
+        debian.run("ldconfig")
         run("python3", "-B", tmp_path / "packaging/dist.py", BUILD, debian.path("/old"), "deb")
     debian.shell("apt-get update; apt-get install -y /old/*.deb")
     install, *set_up = blocks_of("docs/install.md", "Debian packages")
     follow(debian, "".join(set_up))
     debian.units["engram-keeper"].wait_until("the cluster is backed up", lambda: debian.backs_up() or debian.is_protected())
     debian.shut_down()
+    debian.shell("rm -f /usr/local/lib/lib*.so*; ldconfig")
     debian.shell("echo ETCD_SNAPSHOT_COUNT=5000 >>/etc/engram/engram.env")
     before = tree(debian, *KEPT, "/etc/engram/engram.env")
 
