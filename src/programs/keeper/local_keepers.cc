@@ -9,6 +9,7 @@
 
 #include "base/status.h"
 #include "ops/keeper_files.h"
+#include "ops/keeper_job.h"
 #include "ops/store_move.h"
 #include "source.h"
 
@@ -117,6 +118,16 @@ absl::Status RenewAll(const Session& session, const LocalKeepers& local, const o
   return absl::OkStatus();
 }
 
+absl::Status CheckLocalMove(const ops::Context& context, const ops::StoreMove& move,
+                            const ops::ClusterKeepers& cluster) {
+  ASSIGN_OR_RETURN(const ops::MoveStage stage, ops::CheckMove(context, move));
+  for (const ops::FoundKeeper& keeper : cluster.keepers)
+    RETURN_IF_ERROR(
+        ops::MoveKeeper(context, move, keeper, ops::WithAbsoluteFiles(move.to)).status());
+  // The files may be copies, whose locks tell nothing.
+  return stage == ops::MoveStage::kOver ? absl::OkStatus() : ops::CheckNoKeeperRuns(context);
+}
+
 }  // namespace
 
 int RotateLocalKeepers(const Invocation& invocation, ops::Renewal why) {
@@ -169,8 +180,8 @@ int MoveLocalKeepers(const Invocation& invocation) {
   for (const ops::ClusterKeepers& cluster : local->clusters) {
     if (kit.config.FindCluster(cluster.cluster) == nullptr)
       return Fail(kKey, fmt::format("the kit has no cluster `{}`", cluster.cluster));
-    const absl::Status checked =
-        ops::CheckMove(kit.ContextOf(session.env, cluster.cluster, session.messages), move);
+    const absl::Status checked = CheckLocalMove(
+        kit.ContextOf(session.env, cluster.cluster, session.messages), move, cluster);
     if (!checked.ok()) return Fail(checked);
   }
   if (!session.flags().Bool("yes")) {
@@ -188,7 +199,9 @@ int MoveLocalKeepers(const Invocation& invocation) {
     progress.Clear();
     RETURN_IF_ERROR(ops::BeginMove(context, move));
     for (const ops::FoundKeeper& keeper : cluster.keepers) {
-      const auto change_of = [&](const ops::FoundKeeper& found) {
+      const auto change_of =
+          [&](const ops::FoundKeeper& found) -> absl::StatusOr<ops::KeeperChange> {
+        RETURN_IF_ERROR(ops::MirrorForKeeper(context, move, found).status());
         return ops::MoveKeeper(context, move, found, ops::WithAbsoluteFiles(move.to));
       };
       RETURN_IF_ERROR(ChangeLocalKeeper(session, keeper.config_path, change_of, &changed));

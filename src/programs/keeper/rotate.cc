@@ -75,8 +75,8 @@ int RunRenewal(const Invocation& invocation, ops::Renewal why) {
       "The keepers have new keys, and a drill has passed with them.\n",
       "The old keys are revoked. Where a keeper is left, a drill has passed with the new ones.\n"
       "The thief can still read the earlier backups, and delete any: replace the credentials of "
-      "the stores.\nEach keeper has them in the `credentials_file` of its keeper.yaml, usually "
-      "/etc/engram-keeper/s3-credentials.\n"};
+      "the stores.\n`store move` to the same bucket, with --to-option credentials_file=FILE, gives "
+      "the keepers a new access key.\n"};
   return RunOverSsh(session, session.words.empty() ? "" : session.words.front(),
                     /*covers_all=*/why == ops::Renewal::kStolen,
                     last_words[static_cast<size_t>(why)],
@@ -104,8 +104,7 @@ int RunMove(const Invocation& invocation) {
                             .to = {session.words.back(), session.flags().List(kToOptionFlag.name)}};
   return RunOverSsh(
       session, session.words.size() > 1 ? session.words.front() : "", /*covers_all=*/false,
-      "The keepers write to the new store, and a drill has passed. Nothing was deleted "
-      "in the old one.\n",
+      "The keepers write to that store, and a drill has passed. Nothing was deleted.\n",
       [&](const auto& clusters,
           const ops::KeepersRequest& request) -> absl::StatusOr<ops::KeepersResult> {
         ASSIGN_OR_RETURN(ops::KeepersResult result, ops::MoveStore(clusters, request, move));

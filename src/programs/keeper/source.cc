@@ -89,16 +89,16 @@ void AddStoreOf(config::Config more, config::Config* config) {
 absl::Status LoadFromKit(const Invocation& invocation, Session* session) {
   RETURN_IF_ERROR(CheckOneKit(invocation));
   const engramctl::FlagSet& flags = *invocation.flags;
-  ASSIGN_OR_RETURN(
-      session->config,
-      ops::ConfigOfKit(session->env,
-                       {.path = KitPath(invocation),
-                        .stores = StoresOfFlags(invocation),
-                        .bucket_options = flags.List(kStoreOption.name),
-                        .include_deleted = flags.Bool("include-deleted"),
-                        .access = AccessOfFlags(flags),
-                        .wanted = session->words.empty() ? "" : session->words.front()},
-                       session->messages));
+  ASSIGN_OR_RETURN(session->config,
+                   ops::ConfigOfKit(session->env,
+                                    {.path = KitPath(invocation),
+                                     .stores = StoresOfFlags(invocation),
+                                     .bucket_options = flags.List(kStoreOption.name),
+                                     .include_deleted = flags.Bool("include-deleted"),
+                                     .access = AccessOfFlags(flags),
+                                     .wanted = session->words.empty() ? "" : session->words.front(),
+                                     .for_move = invocation.path == "engram-keeper store move"},
+                                    session->messages));
   return absl::OkStatus();
 }
 

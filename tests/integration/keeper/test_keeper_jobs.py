@@ -293,6 +293,32 @@ def test_a_cluster_that_fails_keeps_no_other_on_stolen_keys(new_plane, operator)
 
 
 @pytest.mark.slow
+def test_a_cluster_whose_hosts_are_down_keeps_no_other_on_stolen_keys(new_plane, operator):
+    prod, other = new_plane(("m1",)), new_plane(())
+    other.new_host().stop()
+    grow(other, ("s1",))
+    other.hosts = other.members[:]
+    operator.protect(prod)
+    operator.protect(other, f"--kit={operator.kit}", name="search")
+    joint_ssh(prod, other)
+    loot, command = keys_of(prod) + keys_of(other), job(operator, prod, "keys", "rotate", "--stolen", "--yes")
+
+    with prod.hook(f'[ "$1" != {prod.members[0].destination} ] || set -- nowhere "$2"'):
+        done = operator.run(*command)
+    assert done.returncode == UNREACHABLE and "cluster prod keeps its keys" in done.stderr.splitlines()[-1]
+    renewed, kit = keys_of(other), f"--kit={operator.kit}-2"
+    assert not set(renewed) & set(loot)
+    meanwhile = prod.put("/meanwhile")
+    prod.members[0].sh(f"{ON_HOST} backup")
+
+    operator.ok(*command)
+    assert not set(keys_of(prod)) & set(loot) and keys_of(other) == renewed and len(list(operator.folder.glob("recovery-kit*"))) == 2
+    check_protected(operator, prod, "prod", kit)
+    check_protected(operator, other, "search", kit)
+    assert value(operator, "prod", "/meanwhile", meanwhile, kit) == "x"
+
+
+@pytest.mark.slow
 def test_a_cluster_whose_store_is_away_keeps_no_other_on_stolen_keys(new_plane, operator):
     plane = new_plane(("m1",))
     operator.protect(plane)

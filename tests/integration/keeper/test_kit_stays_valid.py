@@ -142,6 +142,39 @@ def test_after_a_theft_the_old_keys_open_nothing_new_and_sign_nothing_trusted(si
     assert [site.value("trade", "--at", point, "--kit", newest) for point in (early, "latest")] == ["early", "true"]
 
 
+@pytest.mark.parametrize("first_run", ["finished", "cut off"])
+def test_a_kit_that_a_run_on_another_machine_has_voided_says_so(site, first_run):
+    early, _ = site.add_cluster("trade").back_up("trade", "early")
+    keeper, elsewhere = site.keepers["trade"][0], site.folder / "elsewhere"
+    shutil.copytree(site.kit.parent, elsewhere)
+    if first_run == "finished":
+        site.rotate("--stolen")
+    else:
+        obstacle = keeper.parent / "join-command"
+        obstacle.unlink()
+        (obstacle / "full").mkdir(parents=True)
+        saved = {path: path.read_text() for path in (keeper, keeper.parent / "identity", keeper.parent / "signing.key")}
+        site.run("keys", "rotate", "--stolen", "--kit", site.kit, *site.keeper_flags(), "--yes", code=USAGE)
+        shutil.rmtree(obstacle)
+        for path, text in saved.items():  # before it reached the keeper
+            path.write_text(text)
+    void = site.kit.with_name("recovery-kit-2")
+
+    second = site.run("keys", "rotate", "--stolen", "--kit", elsewhere / "recovery-kit", *site.keeper_flags(), "--yes", "-o", "json")
+    assert "void from now on" in second.err
+    later, _ = site.back_up("trade", "later")
+    assert site.run("verify", "--all", "--deep", "--kit", second.json["recovery_kit"]).err == ""
+    assert "is void" in site.run("list", "--kit", void, code=None).err
+
+    # The first machine must not go on with its void kit, which trusts none of the later backups.
+    third = site.run("keys", "rotate", "--stolen", "--kit", site.kit, *site.keeper_flags(), "--yes", "-o", "json")
+    kit = third.json["recovery_kit"]
+    assert kit != str(void) and "void from now on" in third.err
+    assert [site.value("trade", "--at", point, "--kit", kit) for point in (early, later)] == ["early", "later"]
+    assert site.run("verify", "--all", "--deep", "--kit", kit).err == ""
+    assert "is void" in site.run("list", "--kit", second.json["recovery_kit"], code=None).err
+
+
 def test_the_loss_of_one_list_of_signatures_is_a_finding(site):
     """The second list has what an old key signed while the command ran."""
     site.add_cluster("trade").back_up("trade", "early")

@@ -16,6 +16,20 @@
 namespace ops {
 namespace {
 
+// The signers of the other kits that have revoked one of `signers`.
+std::set<std::string> KitsThatRevoke(repository::KitFolders& folders,
+                                     const std::vector<std::string>& signers) {
+  std::set<std::string> kits;
+  for (const vault::VerifyingKey& other : repository::KitsNamedIn(folders)) {
+    // The callers report stores that cannot be read.
+    const auto record = repository::ReadKitRecord(folders, other).value_or(std::nullopt);
+    const auto is_revoked = [&](const std::string& one) { return record->revoked.contains(one); };
+    if (record.has_value() && std::ranges::any_of(signers, is_revoked))
+      kits.insert(other.ToString());
+  }
+  return kits;
+}
+
 class FormerKeysFinder {
  public:
   FormerKeysFinder(const Context& context, const config::Kit& kit, Renewal why,
@@ -34,7 +48,10 @@ class FormerKeysFinder {
     }
     if (record_.has_value() && record_->kit_replaced && why_ != Renewal::kStolen)
       return Failure(kKey, "this kit was replaced by `keys rotate --stolen`: use the new one");
-    former_.kit_replaced = record_.has_value() && record_->kit_replaced;
+    if (why_ == Renewal::kStolen) {
+      former_.later_kits = KitsThatRevoke(
+          folders_, kit_.signing ? std::vector{kit_.Signer()} : context_.cluster.signers);
+    }
     // This would endorse the stolen signers.
     if (!record_.has_value() && why_ != Renewal::kStolen &&
         kit_.replaces.starts_with(kStolenMark) &&
@@ -120,9 +137,10 @@ class FormerKeysFinder {
              });
     };
     // An interrupted command may have given every keeper the keys of a new kit that is lost now.
-    const bool may_continue = kit_.signing.has_value()
-                                  ? record_.has_value() && record_->kit_replaced
-                                  : IsKnownToKeepersKit();
+    const bool may_continue =
+        kit_.signing.has_value()
+            ? record_.has_value() && (record_->kit_replaced || !former_.later_kits.empty())
+            : IsKnownToKeepersKit();
     const auto has_no_keys = [](const ParsedKeeper& keeper) { return keeper.signer.empty(); };
     if (may_continue || std::ranges::all_of(keepers_, has_no_keys) ||
         std::ranges::any_of(keepers_, fits)) {
@@ -275,6 +293,18 @@ class FormerKeysFinder {
     }
   }
 
+  // A stolen kit may have recorded any store, so it counts only if the kit or a keeper names it.
+  void AddSourceOfMove(const StoreLocation& source) {
+    const auto is_it = [&](const StoreLocation& one) {
+      return one.location == source.location && one != former_.successor;
+    };
+    if (std::ranges::any_of(former_.stores, is_it)) {
+      former_.moving_from = source;
+    } else {
+      AddLocations({source}, &former_.former_stores);
+    }
+  }
+
   void AddStores() {
     const std::string& name = context_.cluster.name;
     std::vector<StoreLocation> written;
@@ -290,6 +320,8 @@ class FormerKeysFinder {
         former_.successor = record_->successor;
     }
     AddLocations(written, &former_.stores);
+    if (former_.successor && record_ && record_->moving_from)
+      AddSourceOfMove(*record_->moving_from);
     std::erase_if(former_.stores, [&](const StoreLocation& one) {
       return std::ranges::count(former_.former_stores, one) > 0;
     });
@@ -310,6 +342,14 @@ class FormerKeysFinder {
 absl::StatusOr<FormerKeys> FindFormerKeys(const Context& context, const config::Kit& kit,
                                           Renewal why, const std::vector<ParsedKeeper>& keepers) {
   return FormerKeysFinder(context, kit, why, keepers).Run();
+}
+
+bool IsVoidKit(repository::KitFolders& folders, const config::Kit& kit) {
+  if (!kit.signing.has_value() || !kit.replaces.starts_with(kStolenMark)) return false;
+  const auto own =
+      repository::ReadKitRecord(folders, kit.signing->verifying_key()).value_or(std::nullopt);
+  return own.has_value() && !own->kit_replaced &&
+         !std::ranges::includes(own->revoked, KitsThatRevoke(folders, {kit.Signer()}));
 }
 
 absl::Status CheckBucketsAnswer(const Context& context,

@@ -14,6 +14,7 @@
 #include "ops/context.h"
 #include "ops/keeper_keys.h"
 #include "ops/rotation.h"
+#include "repository/kit_folder.h"
 #include "vault/signing.h"
 
 namespace ops {
@@ -34,14 +35,18 @@ struct FormerKeys {
   std::vector<std::string> other_recipients;  // in use, and neither a keeper's nor the kit's
 
   std::vector<StoreLocation> stores, former_stores;
-  std::optional<StoreLocation> successor;
-  bool kit_replaced = false;  // by an earlier `keys rotate --stolen`
+  std::optional<StoreLocation> successor, moving_from;
+  std::set<std::string> later_kits;  // the signers of those that earlier runs made after a theft
 };
 
 // For the cluster of `context`, which was made from `kit`. kKey if the kit is not that of the
 // backups or of the keepers.
 absl::StatusOr<FormerKeys> FindFormerKeys(const Context& context, const config::Kit& kit,
                                           Renewal why, const std::vector<ParsedKeeper>& keepers);
+
+// Whether a later run of `keys rotate --stolen`, with the same stolen kit, has written another in
+// the place of this one. That run could not sign as this kit, so nothing vouches for the claim.
+bool IsVoidKit(repository::KitFolders& folders, const config::Kit& kit);
 
 // After a theft, signatures in a store that is not read would count no more. That is an error for a
 // bucket. A folder may be a node's disk: see FinishRotation.

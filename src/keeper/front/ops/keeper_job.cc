@@ -28,7 +28,7 @@ constexpr base::Duration kKeeperHeardWithin = 5 * repository::kVerdictEvery;
 struct KnownHosts {
   engine::Where where;
   std::vector<std::string> keepers;  // the host names of those that run
-  absl::Status read;                 // of the stores
+  absl::Status read;                 // not OK: its stores, or a host, cannot be read
 };
 
 absl::StatusOr<KnownHosts> KnownHostsOf(const Context& context) {
@@ -170,9 +170,8 @@ void AddResult(JobResult next, JobResult* all) {
   all->outcome = std::move(next.outcome);
 }
 
-JobResult ResultOrFailure(absl::StatusOr<JobResult> result) {
-  if (result.ok()) return *std::move(result);
-  JobResult failed{.outcome = result.status()};
+JobResult FailedJob(absl::Status why) {
+  JobResult failed{.outcome = std::move(why)};
   failed.run.end = engine::Outcome::End::kFailed;
   return failed;
 }
@@ -192,26 +191,36 @@ class ClustersRun {
         known = Failure(kUnreachable, context.cluster.unusable);
       known_.push_back(known.value_or(KnownHosts{.read = known.status()}));
     }
-    if (std::ranges::none_of(known_, [](const KnownHosts& one) { return one.read.ok(); }))
-      return OfCluster(clusters_.front(), known_.front().read);
+    if (NoneIsReached()) return OfCluster(clusters_.front(), known_.front().read);
+    for (size_t i = 0; i < clusters_.size(); ++i) {
+      ASSIGN_OR_RETURN(hosts_.emplace_back(), HostsOfCluster(request_, clusters_, known_, i));
+    }
     const engine::Operator& person = request_.hosts.person;
     if (clusters_.size() == 1) return RunOne(0, person);
 
     std::vector<std::string> plans(clusters_.size());
     JobResult looked;
     for (size_t i = 0; i < clusters_.size(); ++i) {
-      if (!known_[i].read.ok()) {
-        person.warn(fmt::format("cluster {} is left out: {}", clusters_[i].cluster.name,
-                                base::Message(known_[i].read)));
-        continue;
-      }
+      if (!known_[i].read.ok()) continue;
       engine::Operator reader = person;
       reader.confirm = [&](const std::string& plan) {
         plans[i] = plan;
         return false;
       };
-      ASSIGN_OR_RETURN(JobResult result, RunOne(i, reader));
-      AddResult(std::move(result), &looked);
+      absl::StatusOr<JobResult> result = RunOne(i, reader);
+      // A wrong flag, or the lock of another operator, stops all.
+      if (job_.is_urgent && ExitOf(result.status()) == kUnreachable) {
+        known_[i].read = result.status();
+        continue;
+      }
+      if (!result.ok()) return OfCluster(clusters_[i], result.status());
+      AddResult(*std::move(result), &looked);
+    }
+    if (NoneIsReached()) return OfCluster(clusters_.front(), known_.front().read);
+    for (size_t i = 0; i < clusters_.size(); ++i) {
+      if (known_[i].read.ok()) continue;
+      person.warn(fmt::format("cluster {} is left out: {}", clusters_[i].cluster.name,
+                              base::Message(known_[i].read)));
     }
     if (looked.run.end != engine::Outcome::End::kDeclined) return looked;
     const size_t first = interrupted_.value_or(0);
@@ -229,7 +238,7 @@ class ClustersRun {
     JobResult done;
     // After a theft, a cluster that fails must not keep the others on their old keys.
     for (size_t i = first; i < clusters_.size() && (done.outcome.ok() || job_.is_urgent); ++i) {
-      JobResult result = ResultOrFailure(RunOne(i, agreed));
+      JobResult result = RunAgreed(i, agreed);
       if (!done.outcome.ok() && !result.outcome.ok())
         person.warn(std::string(base::Message(result.outcome)));
       AddResult(std::move(result), &done);
@@ -241,6 +250,10 @@ class ClustersRun {
   absl::Status OfCluster(const Context& context, const absl::Status& status) const {
     return clusters_.size() == 1 ? status
                                  : base::Annotate(status, "cluster " + context.cluster.name);
+  }
+
+  bool NoneIsReached() const {
+    return std::ranges::none_of(known_, [](const KnownHosts& one) { return one.read.ok(); });
   }
 
   JobResult RunWithoutHosts(const Context& context, const engine::Operator& person) const {
@@ -257,10 +270,16 @@ class ClustersRun {
     return ResultOfRun(std::move(run));
   }
 
+  JobResult RunAgreed(size_t i, const engine::Operator& person) {
+    if (!known_[i].read.ok())
+      return FailedJob(KeepsStolenKeys(clusters_[i].cluster.name, known_[i].read));
+    absl::StatusOr<JobResult> result = RunOne(i, person);
+    return result.ok() ? *std::move(result) : FailedJob(OfCluster(clusters_[i], result.status()));
+  }
+
   absl::StatusOr<JobResult> RunOne(size_t i, const engine::Operator& person) {
     const Context& context = clusters_[i];
-    if (!known_[i].read.ok()) return KeepsStolenKeys(context.cluster.name, known_[i].read);
-    ASSIGN_OR_RETURN(HostsRequest hosts, HostsOfCluster(request_, clusters_, known_, i));
+    HostsRequest hosts = hosts_[i];
     hosts.person = person;
     const std::vector<catalog::Member>& members = known_[i].where.members;
     const auto is_gone = [&](const catalog::Member& one) { return hosts.gone.contains(one.name); };
@@ -283,8 +302,7 @@ class ClustersRun {
     job.where.facts = provision::FactsScript() + job_.facts;
     job.where.may_go_without = true;
     auto result = RunJob(context, hosts, std::move(job));
-    if (!result.ok()) return OfCluster(context, result.status());
-    result->outcome = OfCluster(context, result->outcome);
+    if (result.ok()) result->outcome = OfCluster(context, result->outcome);
     return result;
   }
 
@@ -292,6 +310,7 @@ class ClustersRun {
   const KeepersRequest& request_;
   const KeeperJob& job_;
   std::vector<KnownHosts> known_;
+  std::vector<HostsRequest> hosts_;
   std::optional<size_t> interrupted_;  // the first cluster whose hosts say so
 };
 
@@ -302,6 +321,16 @@ absl::StatusOr<JobResult> RunKeeperJob(const std::vector<Context>& clusters,
   if (clusters.empty() || clusters.front().kit.empty())
     return Failure(kUsage, job.name + ": give the recovery kit with --kit");
   return ClustersRun(clusters, request, job).Run();
+}
+
+absl::Status CheckNoKeeperRuns(const Context& context) {
+  ASSIGN_OR_RETURN(const KnownHosts known, KnownHostsOf(context));
+  if (known.keepers.empty()) return absl::OkStatus();
+  return Failure(kUnsafe,
+                 fmt::format("a keeper on {} backs up `{}`, and would be left behind: stop it, or "
+                             "leave out --keeper. One that was killed counts for {} minutes",
+                             known.keepers.front(), context.cluster.name,
+                             kKeeperHeardWithin / std::chrono::minutes(1)));
 }
 
 FoundKeeper FoundKeeperOf(const engine::Node& node) {

@@ -47,6 +47,9 @@ struct KeeperJob {
 absl::StatusOr<JobResult> RunKeeperJob(const std::vector<Context>& clusters,
                                        const KeepersRequest& request, const KeeperJob& job);
 
+// kUnsafe if the stores have lately heard of a keeper that has not stopped.
+absl::Status CheckNoKeeperRuns(const Context& context);
+
 FoundKeeper FoundKeeperOf(const engine::Node& node);
 
 // Writes `more` and the change, restarts the keeper, and waits until it backs up the cluster. No

@@ -13,6 +13,7 @@
 
 #include "base/status.h"
 #include "maintenance/import.h"
+#include "ops/former_keys.h"
 #include "ops/kit.h"
 #include "repository/kit_record.h"
 #include "repository/store_contents.h"
@@ -57,6 +58,7 @@ class KitLocator {
 
   const std::deque<LocatedCluster>& clusters() const { return clusters_; }
   bool is_replaced() const { return is_replaced_; }
+  bool is_void() const { return is_void_; }
 
  private:
   using Peeked = absl::StatusOr<std::optional<KitRecord>>;
@@ -75,7 +77,7 @@ class KitLocator {
   }
 
   // The kit's record in one store. A kit that cannot sign gets that of any kit, unchecked.
-  Peeked ReadRecord(const std::string& cluster, const StoreLocation& where) const {
+  Peeked ReadRecord(const std::string& cluster, const StoreLocation& where) {
     ASSIGN_OR_RETURN(const config::Store store, Parsed(where));
     const config::Config alone{.stores = {store},
                                .clusters = {{.name = cluster, .stores = {store.name}}}};
@@ -88,6 +90,7 @@ class KitLocator {
       if (record.ok() && (!newest.has_value() || !newest->successor.has_value()))
         newest = *std::move(record);
     }
+    is_void_ = is_void_ || IsVoidKit(folders, kit_);
     RETURN_IF_ERROR(folders.stores().front().status);
     return newest;
   }
@@ -243,6 +246,8 @@ class KitLocator {
           (!is_there || std::ranges::any_of(chosen, is_reached))) {
         continue;
       }
+      if (request_.for_move && newest.moving_from && newest.successor == places[i] && !is_there)
+        continue;
       chosen.push_back(where);
       if (newest.successor != places[i] || i < listed) continue;
       if (is_there && listed > 0) {
@@ -253,9 +258,12 @@ class KitLocator {
         const absl::Status& why = Peek(name, where).status();
         cluster.unusable = Failure(
             kUnreachable,
-            fmt::format(
-                "the backups of `{}` have moved to {}: {}; make it readable, or give --store", name,
-                where.location, why.ok() ? "it lacks them" : base::Message(why)));
+            fmt::format("the backups of `{}` have moved to {}: {}; make it readable, {}or give "
+                        "--store",
+                        name, where.location, why.ok() ? "it lacks them" : base::Message(why),
+                        newest.moving_from ? fmt::format("give the move up with `store move {}`, ",
+                                                         newest.moving_from->location)
+                                           : ""));
       }
     }
     if (!chosen.empty()) cluster.stores = std::move(chosen);
@@ -334,6 +342,7 @@ class KitLocator {
   std::map<std::string, Peeked> down_;                            // by store
   bool in_given_stores_ = false;
   bool is_replaced_ = false;
+  bool is_void_ = false;
 };
 
 std::string KeyOfStoreOption(const std::string& option) {
@@ -360,6 +369,10 @@ absl::StatusOr<config::Config> ConfigOfKit(repository::Environment env, const Ki
     messages.Warn(request.path +
                   " was replaced by `keys rotate --stolen`, and shows no later backup: use the new "
                   "kit");
+  } else if (locator.is_void()) {
+    messages.Warn(request.path +
+                  " is void, and shows no later backup: another run of `keys rotate --stolen` has "
+                  "written a newer kit. If nobody has that one, run the command with this one");
   }
   return made;
 }

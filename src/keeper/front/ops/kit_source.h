@@ -21,6 +21,8 @@ struct KitRequest {
   config::ClusterFlags access;  // for every cluster; its name is ignored
   // The cluster that the command is about, if it names one.
   std::string wanted;
+  // The target of an unfinished move is left out if it cannot be read: that move may be given up.
+  bool for_move = false;
 };
 // All its clusters. A kit may name the disks of lost nodes, so one store with backups is enough;
 // the others stay in the configuration, and show as down or empty. A cluster without any is

@@ -127,11 +127,13 @@ class RecoveryRun {
   }
 
   absl::StatusOr<recover::Plan> Decide(catalog::Time began) {
-    recover::Request request{.placement = placement_,
-                             .now = began,
-                             .token = restore::NewToken(clock_, context_.env.random),
-                             .keys = NewKeeperKeys(context_, backups_.ok() ? &*backups_ : nullptr),
-                             .rehearsal = request_.rehearsal};
+    recover::Request request{
+        .placement = placement_,
+        .now = began,
+        .token = restore::NewToken(clock_, context_.env.random),
+        .keys = NewKeeperKeys(context_, backups_.ok() ? &*backups_ : nullptr),
+        .left = backups_.ok() ? StoresThatWereLeft(context_) : recover::LeftStores(),
+        .rehearsal = request_.rehearsal};
     if (const std::optional<PointRequest>& point = request_.point) {
       request.to = point->at + (point->timeline.empty() ? "" : " of " + point->timeline);
     }

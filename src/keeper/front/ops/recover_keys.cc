@@ -88,6 +88,13 @@ bool IsRevocationUnfinished(const Context& context) {
   return record.has_value() && !record->revoking.empty();
 }
 
+recover::LeftStores StoresThatWereLeft(const Context& context) {
+  if (context.config.kit_signer.empty()) return {};
+  repository::KitFolders folders(Backups::Of(context.env, context.config, context.cluster));
+  const auto record = RecordOfKit(folders, context.config.kit_signer);
+  return {context.cluster.name, record.value_or(repository::KitRecord()).former_stores};
+}
+
 absl::Status IssueKeysToNewKeepers(const Context& context, const recover::Fleet& fleet,
                                    recover::Plan* plan) {
   if (context.config.kit_file.empty() || plan->journal.rehearsal) return absl::OkStatus();

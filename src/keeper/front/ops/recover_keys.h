@@ -23,4 +23,7 @@ absl::Status CheckKitIsNotStolen(const Context& context);
 // Whether keepers may have gone on with keys that the context's kit has revoked.
 bool IsRevocationUnfinished(const Context& context);
 
+// By the record of the context's kit, or of the one that its configuration names.
+recover::LeftStores StoresThatWereLeft(const Context& context);
+
 }  // namespace ops

@@ -130,9 +130,10 @@ class Rotation {
     for (const config::Cluster& cluster : config_.clusters) {
       if (NeedsNewKit()) keepers_.try_emplace(cluster.name);
     }
-    const auto earlier =
-        NeedsNewKit() ? KitThatReplaces(context_.env.files, Folder(), KitFingerprint(old_, why_))
-                      : std::nullopt;
+    auto earlier = NeedsNewKit()
+                       ? KitThatReplaces(context_.env.files, Folder(), KitFingerprint(old_, why_))
+                       : std::nullopt;
+    if (earlier.has_value() && IsVoid(earlier->second)) earlier.reset();
     if (earlier.has_value()) {
       const OpenedKit next = OpenedAs(earlier->first, earlier->second, config_);
       // The old kit was given for another theft, so the one that has replaced it goes too.
@@ -149,18 +150,18 @@ class Rotation {
       if (former.ok()) former_[name] = *std::move(former);
     }
 
-    if (why_ == Renewal::kStolen && !earlier.has_value() && WasReplacedBefore()) {
-      context_.messages.Warn(
-          fmt::format("an earlier run has already written a kit in the place of {}. That one is "
-                      "void from now on: store only the one that this run writes",
-                      context_.kit));
-    }
     kit_ = earlier.has_value() ? earlier->second : NextKit();
     std::string path = earlier.has_value() ? earlier->first : context_.kit;
     if (!earlier.has_value() && (NeedsNewKit() || HasNewCluster())) {
       const auto written = WriteKit(context_.env, Folder(), kit_);
       if (!written.ok()) return WithExit(kUsage, written.status());
       path = *written;
+    }
+    if (VoidsAnotherKit()) {
+      context_.messages.Warn(
+          fmt::format("an earlier run has already written a kit in the place of {}. That one is "
+                      "void from now on: store {}",
+                      context_.kit, path));
     }
     OpenedKit opened = OpenedAs(path, kit_, config_);
     opened.must_be_saved = path != context_.kit;
@@ -200,8 +201,19 @@ class Rotation {
     return std::ranges::any_of(keepers_, goes_on) ? absl::OkStatus() : why;
   }
 
-  bool WasReplacedBefore() const {
-    return std::ranges::any_of(former_, [](const auto& one) { return one.second.kit_replaced; });
+  bool VoidsAnotherKit() const {
+    return std::ranges::any_of(former_, [&](const auto& one) {
+      return one.second.later_kits.size() > one.second.later_kits.count(kit_.Signer());
+    });
+  }
+
+  // One that a kit in this folder was made from is not: that one follows.
+  bool IsVoid(const config::Kit& kit) const {
+    if (KitThatReplaces(context_.env.files, Folder(), KitFingerprint(kit, why_))) return false;
+    return std::ranges::any_of(config_.clusters, [&](const config::Cluster& cluster) {
+      repository::KitFolders folders(repository::Repository::Of(context_.env, config_, cluster));
+      return IsVoidKit(folders, kit);
+    });
   }
 
   // False while the stores of a cluster do not tell.
@@ -248,8 +260,11 @@ class Rotation {
       for (const auto& [other, keys] : former_) record.SetStoresOf(other, keys.stores);
       record.former_stores = former.former_stores;
       record.successor = former.successor;
+      record.moving_from = former.moving_from;
     }
     if (is_new || why_ != Renewal::kStolen) RETURN_IF_ERROR(CarryTrustOver(authority, former));
+    // That tells them that they are void, also if no keeper has got their keys.
+    if (is_new) record.revoked.insert(former.later_kits.begin(), former.later_kits.end());
 
     std::vector<vault::Identity> identities = former.identities;
     if (why_ == Renewal::kUpgrade) {

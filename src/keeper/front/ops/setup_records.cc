@@ -64,7 +64,10 @@ class StoreFollower {
     if (const auto kit = vault::VerifyingKey::Parse(config_.kit_signer); kit.ok()) {
       const auto record = repository::ReadKitRecord(folders, *kit);
       if (!record.ok()) return absl::OkStatus();  // no store answers, which the command reports
-      if (record->has_value()) former_ = (*record)->former_stores;
+      const repository::KitRecord said = record->value_or(repository::KitRecord());
+      former_ = said.former_stores;
+      // ConfigOfKit has decided on that one.
+      if (said.moving_from && said.successor) former_.push_back(*said.successor);
       RETURN_IF_ERROR(repository::AddEndorsed(folders, &*keys));
     }
     trusted_ = keys->trusted;

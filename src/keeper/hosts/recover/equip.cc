@@ -197,11 +197,32 @@ const Bundle* OwnBundle(const Known& known, const Seat& seat) {
   return own == known.bundles.end() ? nullptr : &*own;
 }
 
+// Of the first host, or else the newest bundle, whose keeper has followed every `store move`.
+const FileSet* FilesOfMovedKeeper(const Observations& seen, const LeftStores& left,
+                                  const Setup& setup, const Plan& plan) {
+  const auto has_moved = [&](const FileSet& files) {
+    const std::optional<config::Config> config = KeeperConfigOf(files, setup);
+    return config && config->FindCluster(left.cluster) != nullptr &&
+           left.FindIn(*config) == nullptr;
+  };
+  for (const Member& other : plan.members) {
+    const FileSet& files = seen.hosts.at(other.destination).files;
+    if (has_moved(files)) return &files;
+  }
+  const auto bundle = std::ranges::find_if(seen.known.bundles, has_moved, &Bundle::files);
+  return bundle == seen.known.bundles.end() ? nullptr : &bundle->files;
+}
+
 // A host that still has its keeper's keys goes before a bundle, which has none.
 absl::Status InstallKeeper(const Observations& seen, const Request& request, const Bundle* bundle,
                            Member* member, Plan* plan) {
   const Setup& setup = member->setup;
-  if (member->files.contains(setup.keeper_config)) return absl::OkStatus();
+  if (member->files.contains(setup.keeper_config)) {
+    const std::optional<config::Config> kept = KeeperConfigOf(member->files, setup);
+    if (const config::Store* old = kept ? request.left.FindIn(*kept) : nullptr)
+      plan->warnings.push_back(member->seat.name + ": " + LeftBehindText(*old));
+    return absl::OkStatus();
+  }
   const auto has_config = [&](const Bundle* one) {
     return one != nullptr && KeeperConfigOf(one->files, setup).has_value();
   };
@@ -230,10 +251,12 @@ absl::Status InstallKeeper(const Observations& seen, const Request& request, con
   }
   const std::string listen = ListenOf(seen.hosts.at(member->destination), *member,
                                       has_config(own) ? own : bundle, *source);
-  ASSIGN_OR_RETURN(
-      const KeeperFiles made,
-      KeeperFilesFrom({.own = has_config(own) ? &own->files : nullptr, .current = *source}, setup,
-                      MovedAddresses(plan->members), listen, request.keys));
+  ASSIGN_OR_RETURN(const KeeperFiles made,
+                   KeeperFilesFrom({.own = has_config(own) ? &own->files : nullptr,
+                                    .current = *source,
+                                    .moved = FilesOfMovedKeeper(seen, request.left, setup, *plan),
+                                    .left = request.left},
+                                   setup, MovedAddresses(plan->members), listen, request.keys));
   for (const Put& put : made.install) Install(put, member);
   for (const std::string& warning : made.warnings)
     plan->warnings.push_back(member->seat.name + ": " + warning);

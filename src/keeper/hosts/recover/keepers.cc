@@ -12,6 +12,7 @@
 #include "config/kit.h"
 #include "config/load.h"
 #include "provision/store_access.h"
+#include "provision/store_edit.h"
 #include "vault/signing.h"
 
 namespace recover {
@@ -58,6 +59,34 @@ absl::StatusOr<std::string> WithKeysOf(const std::string& text, const config::Co
   document["kit_signer"] = current.kit_signer;
   if (current.kit_signer.empty()) document.erase("kit_signer");
   return DocumentText(document, text);
+}
+
+// For a host that was away during `store move`. Returns the files that the new stores need.
+absl::StatusOr<FileSet> FollowMoves(const KeeperSources& sources, const std::string& config_path,
+                                    std::string* text, KeeperFiles* made) {
+  FileSet needed;
+  if (sources.moved == nullptr) return needed;
+  const std::string theirs = ContentOf(*sources.moved, config_path);
+  ASSIGN_OR_RETURN(const config::Loaded moved, config::Parse(theirs, config_path));
+  for (const std::string& name : moved.config.FindCluster(sources.left.cluster)->stores) {
+    ASSIGN_OR_RETURN(const config::Loaded own, config::Parse(*text, config_path));
+    const config::Store* const old = sources.left.FindIn(own.config);
+    const config::Store& next = *moved.config.FindStore(name);
+    // A move keeps a store's name, or adds a number to it.
+    if (old == nullptr || (name != old->name && !name.starts_with(old->name + "-"))) continue;
+    ASSIGN_OR_RETURN(nlohmann::json entry, provision::EntryOfStore(theirs, moved.config, next));
+    ASSIGN_OR_RETURN(*text, provision::WithStoreReplaced(*text, own.config, *old, std::move(entry),
+                                                         sources.left.cluster));
+    made->warnings.push_back(fmt::format("its keeper gets {}, to which {} has moved",
+                                         config::PortableLocation(next).location,
+                                         config::PortableLocation(*old).location));
+    for (const std::string& path :
+         {next.credentials.where, next.prune_credentials_file, next.ca_file}) {
+      if (std::string content = ContentOf(*sources.moved, path); !content.empty())
+        needed[path] = {.content = std::move(content)};
+    }
+  }
+  return needed;
 }
 
 // Two keepers that call one URL hide each other's silence.
@@ -110,6 +139,21 @@ void AddOperatorsCredentials(const config::Config& config, const KeeperKeys& key
 
 }  // namespace
 
+const config::Store* LeftStores::FindIn(const config::Config& config) const {
+  const config::Cluster* const own = config.FindCluster(cluster);
+  if (own == nullptr) return nullptr;
+  for (const std::string& name : own->stores) {
+    const config::Store* const store = config.FindStore(name);
+    if (std::ranges::count(stores, config::PortableLocation(*store)) > 0) return store;
+  }
+  return nullptr;
+}
+
+std::string LeftBehindText(const config::Store& left) {
+  return fmt::format("its keeper writes to {}, which no kit reads any more: run `store move` again",
+                     config::PortableLocation(left).location);
+}
+
 std::set<std::string> OwnSecretFilesOf(const config::Config& config) {
   std::set<std::string> paths;
   for (const config::Cluster& cluster : config.clusters) paths.insert(cluster.heartbeat_url.where);
@@ -144,11 +188,17 @@ absl::StatusOr<KeeperFiles> KeeperFilesFrom(const KeeperSources& sources, const 
                                         config_path,
                                         text == theirs ? "" : ", without the heartbeat URL"));
   }
+  ASSIGN_OR_RETURN(FileSet of_new_stores, FollowMoves(sources, config_path, &text, &made));
   ASSIGN_OR_RETURN(const config::Loaded loaded, config::Parse(text, config_path));
   const config::Config& config = loaded.config;
+  if (const config::Store* old = sources.left.FindIn(config))
+    made.warnings.push_back(LeftBehindText(*old));
   text = WithAddresses(text, {{config.listen, listen}});
   for (const config::Store& store : current.config.stores) {
-    if (provision::FindSameStore(config, store) != nullptr) continue;
+    if (provision::FindSameStore(config, store) != nullptr ||
+        &store == sources.left.FindIn(current.config)) {
+      continue;
+    }
     made.warnings.push_back(fmt::format("its {} lacks the store {}, which another keeper has",
                                         config_path, config::PortableLocation(store).location));
   }
@@ -169,6 +219,7 @@ absl::StatusOr<KeeperFiles> KeeperFilesFrom(const KeeperSources& sources, const 
     const bool is_file = own != sources.own->end() && own->second.link.empty();
     files[path] = is_file ? own->second : File{.content = content};
   }
+  files.merge(of_new_stores);
   if (!files.contains(config.signing_key_file)) {
     ASSIGN_OR_RETURN(text, ConfigWithNewKeys(text, config, keys));
     files[config.signing_key_file] = {.content = keys.signing_key};

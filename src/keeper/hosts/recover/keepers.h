@@ -10,6 +10,7 @@
 
 #include "absl/status/statusor.h"
 #include "config/config.h"
+#include "config/kit.h"
 #include "recover/terms.h"
 
 namespace recover {
@@ -23,6 +24,18 @@ struct KeeperKeys {
   // The operator's access key and its secret as lines of a profile, by bucket.
   std::map<std::string, std::string> bucket_credentials;
 };
+
+// The stores that `store move` has left.
+struct LeftStores {
+  std::string cluster;
+  std::vector<config::StoreLocation> stores;
+
+  // The first of them that the cluster has in `config`; null if there is none.
+  const config::Store* FindIn(const config::Config& config) const;
+};
+
+// The warning for a keeper that has one of them.
+std::string LeftBehindText(const config::Store& left);
 
 // The public line of the signing key among the files; empty if there is none.
 std::string SignerOf(const FileSet& files, const Setup& setup);
@@ -40,6 +53,9 @@ struct KeeperSources {
   // Of a host that has its keys, else the newest bundle with a configuration. It says which keys
   // are in use, since they may have been replaced while the host was away.
   const FileSet& current;
+  // Of a host or a bundle whose keeper has none of `left`. It says what has taken their place.
+  const FileSet* moved = nullptr;
+  const LeftStores& left;
 };
 // `listen` replaces that of the configuration.
 absl::StatusOr<KeeperFiles> KeeperFilesFrom(const KeeperSources& sources, const Setup& setup,

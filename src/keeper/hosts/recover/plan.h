@@ -89,6 +89,7 @@ struct Request {
   catalog::Time now{0};
   std::string token;  // never used before
   KeeperKeys keys;
+  LeftStores left;
   bool rehearsal = false;  // see Journal
 };
 

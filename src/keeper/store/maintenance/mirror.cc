@@ -15,6 +15,7 @@
 #include "ledger/names.h"
 #include "ledger/signed.h"
 #include "maintenance/scratch.h"
+#include "repository/kit_folder.h"
 #include "repository/setup_records.h"
 #include "repository/store_contents.h"
 #include "stores/content.h"
@@ -215,6 +216,28 @@ absl::StatusOr<Mirrored> Mirror(const repository::Repository& backups, stores::S
                                 stores::Store& to,
                                 const std::function<void(uint64_t, uint64_t)>& on_progress) {
   return Mirrorer(backups, from, to, on_progress).Run();
+}
+
+absl::StatusOr<std::vector<std::string>> CopiesOfAnotherSize(const repository::Repository& backups,
+                                                             stores::Store& from,
+                                                             stores::Store& to) {
+  const std::string& cluster = backups.cluster().name;
+  std::vector<std::string> names;
+  ASSIGN_OR_RETURN(auto copies, repository::ObjectsOfCluster(to, cluster, backups.Deadlines()));
+  if (copies.empty()) return names;
+  std::ranges::sort(copies, {}, &stores::ObjectInfo::name);
+  ASSIGN_OR_RETURN(const auto originals,
+                   repository::ObjectsOfCluster(from, cluster, backups.Deadlines()));
+  for (const stores::ObjectInfo& object : originals) {
+    // Keepers rewrite these.
+    const bool is_note = object.name.find('=') < object.name.find('/') &&
+                         !object.name.starts_with(repository::KitFolderName(cluster));
+    if (is_note || PlaceOfHead(object.name).has_value()) continue;
+    const auto copy = std::ranges::lower_bound(copies, object.name, {}, &stores::ObjectInfo::name);
+    if (copy != copies.end() && copy->name == object.name && copy->bytes != object.bytes)
+      names.push_back(object.name);
+  }
+  return names;
 }
 
 }  // namespace maintenance

@@ -5,6 +5,8 @@
 
 #include <cstdint>
 #include <functional>
+#include <string>
+#include <vector>
 
 #include "absl/status/statusor.h"
 #include "repository/repository.h"
@@ -22,5 +24,11 @@ struct Mirrored {
 absl::StatusOr<Mirrored> Mirror(const repository::Repository& backups, stores::Store& from,
                                 stores::Store& to,
                                 const std::function<void(uint64_t, uint64_t)>& on_progress);
+
+// The backups, logs and kit records that both have, but not with one size. Mirror leaves those as
+// they are.
+absl::StatusOr<std::vector<std::string>> CopiesOfAnotherSize(const repository::Repository& backups,
+                                                             stores::Store& from,
+                                                             stores::Store& to);
 
 }  // namespace maintenance

@@ -223,14 +223,33 @@ std::vector<FormerStore> ParseFormerStores(std::string_view lines) {
   return former;
 }
 
+// Empty if the stores have none, or cannot be read.
+KitRecord RecordOfKeepersKit(const Repository& backups) {
+  const auto kit = vault::VerifyingKey::Parse(backups.config().kit_signer);
+  if (!kit.ok()) return {};
+  KitFolders folders(backups);
+  return ReadKitRecord(folders, *kit).value_or(std::nullopt).value_or(KitRecord());
+}
+
 // `store move` has then told that store itself.
 bool KitHasMovedFrom(const Repository& backups, const config::StoreLocation& where) {
-  const auto kit = vault::VerifyingKey::Parse(backups.config().kit_signer);
-  if (!kit.ok()) return false;
-  KitFolders folders(backups);
-  const std::optional<KitRecord> record = ReadKitRecord(folders, *kit).value_or(std::nullopt);
-  return record.has_value() &&
-         (record->moving_from == where || std::ranges::count(record->former_stores, where) > 0);
+  const KitRecord record = RecordOfKeepersKit(backups);
+  return record.moving_from == where || std::ranges::count(record.former_stores, where) > 0;
+}
+
+// `stores` are this keeper's.
+absl::Status CheckNoMoveWasMissed(const Repository& backups, const OtherStores& stores) {
+  const KitRecord record = RecordOfKeepersKit(backups);
+  const auto has = [&](const config::StoreLocation& where) {
+    return std::ranges::count(stores.stores, where, &OtherStores::Store::where) > 0;
+  };
+  const auto left = std::ranges::find_if(record.former_stores, has);
+  if (left == record.former_stores.end() || !record.successor || has(*record.successor))
+    return absl::OkStatus();
+  return base::MakeStatus(absl::StatusCode::kFailedPrecondition,
+                          "the backups have moved from {} to {}, so no kit reads this keeper's: "
+                          "run `store move` again",
+                          left->location, record.successor->location);
 }
 
 // The stores that this keeper has left all at once could not name their successors in time. Each is
@@ -434,6 +453,7 @@ absl::Status RecordStores(const Repository& backups) {
   first = TellFormerStores(backups, [&](stores::Store& former) {
     return RecordStoresIn(backups, former, all, writer, keys.signing);
   });
+  first.Update(CheckNoMoveWasMissed(backups, all));
   return first;
 }
 
