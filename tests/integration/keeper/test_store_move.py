@@ -237,6 +237,7 @@ def test_a_host_that_was_gone_during_a_move_gets_the_new_store(new_plane, operat
     if comes_back == "as it was":
         wait_for("its member and its keeper", lambda: away.ctl("get", "/") and all(daemons(plane)))
         away.sh(f"{ON_HOST} backup")
+        wait_for("its verdict", lambda: "run `store move` again" in away.run(f"{ON_HOST} status").stdout, seconds=120)
     operator.ok(*command)
     assert "fleet" not in settings_of(away)
     check_protected(operator, plane)

@@ -245,6 +245,10 @@ void ClusterAgent::Stop() {
 
 AgentReport ClusterAgent::report() { return impl_->monitor.report(); }
 void ClusterAgent::RequestReading() { impl_->monitor.RequestReading(); }
+void ClusterAgent::SetSetupProblem(std::string problem) {
+  impl_->monitor.SetSetupProblem(std::move(problem));
+}
+
 void ClusterAgent::SetHeartbeatProblem(std::string problem) {
   impl_->monitor.SetHeartbeatProblem(std::move(problem));
 }

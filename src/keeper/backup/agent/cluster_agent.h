@@ -64,6 +64,8 @@ class ClusterAgent {
   void RequestReading();
   // As Monitor::SetHeartbeatProblem.
   void SetHeartbeatProblem(std::string problem);
+  // As Monitor::SetSetupProblem.
+  void SetSetupProblem(std::string problem);
   const Context& context() const;
 
  private:

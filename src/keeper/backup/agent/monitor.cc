@@ -121,6 +121,10 @@ base::Duration Monitor::Step() {
     if (risk.kind == catalog::RiskKind::kHeartbeatFails) problems.push_back(risk.what);
   }
   problems.insert(problems.end(), stale_stores_.begin(), stale_stores_.end());
+  {
+    const base::MutexLock lock(mutex_);
+    if (!setup_problem_.empty()) problems.push_back(setup_problem_);
+  }
   PublishProblems(problems);
   NoteDelivered(before.state);
   NoteEvent(before);
@@ -264,6 +268,7 @@ AgentReport Monitor::report() {
     reading_overdue = reading_due_.has_value() && context_.env.clock.Monotonic() > *reading_due_;
     out.judged = reading_began_.has_value() || reading_overdue;
     evidence.heartbeat_problem = heartbeat_problem_;
+    if (!setup_problem_.empty()) evidence.daemon_problems.push_back(setup_problem_);
     if (!stores_lost_data_) evidence.daemon_rpo = state.uncovered_for;
   }
   // The daemon itself knows only its last snapshot, and nothing of drills.
@@ -312,6 +317,11 @@ void Monitor::RequestReading() {
 void Monitor::SetHeartbeatProblem(std::string problem) {
   const base::MutexLock lock(mutex_);
   heartbeat_problem_ = std::move(problem);
+}
+
+void Monitor::SetSetupProblem(std::string problem) {
+  const base::MutexLock lock(mutex_);
+  setup_problem_ = std::move(problem);
 }
 
 void Monitor::OnDrill(const DrillResult& result) {

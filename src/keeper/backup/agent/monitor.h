@@ -60,6 +60,8 @@ class Monitor {
   void OnDrill(const DrillResult& result);
   // Why the heartbeat URL cannot be called; empty: it can.
   void SetHeartbeatProblem(std::string problem);
+  // What is wrong with this keeper's stores as a whole; empty: nothing.
+  void SetSetupProblem(std::string problem);
 
  private:
   absl::StatusOr<StoreSummary> ReadStores();
@@ -100,6 +102,7 @@ class Monitor {
   Evidence evidence_ ABSL_GUARDED_BY(mutex_);
   std::optional<DrillResult> own_drill_ ABSL_GUARDED_BY(mutex_);  // it may not have been saved
   std::string heartbeat_problem_ ABSL_GUARDED_BY(mutex_);
+  std::string setup_problem_ ABSL_GUARDED_BY(mutex_);
   // By the steady clock.
   std::optional<base::Duration> reading_began_ ABSL_GUARDED_BY(mutex_);
   std::optional<base::Duration> reading_wanted_since_ ABSL_GUARDED_BY(mutex_);

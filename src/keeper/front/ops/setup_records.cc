@@ -163,6 +163,8 @@ void RecordSetup(const Context& context) {
     return;
   }
   const Backups backups = Backups::Of(context.env, context.config, context.cluster);
+  if (const std::string missed = repository::MissedMove(backups); !missed.empty())
+    context.messages.Warn(missed);
   absl::Status recorded = repository::RecordRetention(backups);
   recorded.Update(repository::RecordStores(backups));
   recorded.Update(repository::PutBackKitFiles(backups));

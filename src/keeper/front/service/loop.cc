@@ -158,7 +158,7 @@ absl::Status Run(repository::Environment env, const config::Config& config, Opti
       (*created)->AddJob(*std::move(job));
     }
     (*created)->AddJob(RecoveryJob(env, config, cluster));
-    (*created)->AddJob(SetupJob(env, config, cluster, stopping));
+    (*created)->AddJob(SetupJob(env, config, cluster, **created, stopping));
     const auto note = AddVerdictJobs(**created, stopping);
     if (!note.ok()) return ops::WithExit(ops::kKey, note.status());
     verdict_notes.push_back(*note);

@@ -9,9 +9,12 @@
 namespace service {
 
 agent::Job SetupJob(repository::Environment env, const config::Config& config,
-                    const config::Cluster& cluster, const std::atomic<bool>& stopping) {
+                    const config::Cluster& cluster, agent::ClusterAgent& agent,
+                    const std::atomic<bool>& stopping) {
   const auto backups = repository::Repository::Of(env, config, cluster, {.cancelled = &stopping});
-  return {.step = [backups, &stopping, failing = false]() mutable -> base::Duration {
+  return {.step = [backups, &agent, &stopping, failing = false]() mutable -> base::Duration {
+    const std::string missed = repository::MissedMove(backups);
+    agent.SetSetupProblem(missed);
     absl::Status recorded = repository::RecordRetention(backups);
     recorded.Update(repository::RecordStores(backups));
     recorded.Update(repository::PutBackKitFiles(backups));
@@ -21,7 +24,7 @@ agent::Job SetupJob(repository::Environment env, const config::Config& config,
     }
     failing = !recorded.ok();
     // Again, since a store may be emptied, or another keeper may shorten the retention.
-    return std::chrono::minutes(failing ? 1 : 30);
+    return std::chrono::minutes(failing || !missed.empty() ? 1 : 30);
   }};
 }
 

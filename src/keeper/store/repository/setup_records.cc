@@ -237,21 +237,6 @@ bool KitHasMovedFrom(const Repository& backups, const config::StoreLocation& whe
   return record.moving_from == where || std::ranges::count(record.former_stores, where) > 0;
 }
 
-// `stores` are this keeper's.
-absl::Status CheckNoMoveWasMissed(const Repository& backups, const OtherStores& stores) {
-  const KitRecord record = RecordOfKeepersKit(backups);
-  const auto has = [&](const config::StoreLocation& where) {
-    return std::ranges::count(stores.stores, where, &OtherStores::Store::where) > 0;
-  };
-  const auto left = std::ranges::find_if(record.former_stores, has);
-  if (left == record.former_stores.end() || !record.successor || has(*record.successor))
-    return absl::OkStatus();
-  return base::MakeStatus(absl::StatusCode::kFailedPrecondition,
-                          "the backups have moved from {} to {}, so no kit reads this keeper's: "
-                          "run `store move` again",
-                          left->location, record.successor->location);
-}
-
 // The stores that this keeper has left all at once could not name their successors in time. Each is
 // tried until it does.
 absl::Status TellFormerStores(const Repository& backups,
@@ -453,8 +438,21 @@ absl::Status RecordStores(const Repository& backups) {
   first = TellFormerStores(backups, [&](stores::Store& former) {
     return RecordStoresIn(backups, former, all, writer, keys.signing);
   });
-  first.Update(CheckNoMoveWasMissed(backups, all));
   return first;
+}
+
+std::string MissedMove(const Repository& backups) {
+  const KitRecord record = RecordOfKeepersKit(backups);
+  const auto has = [&](const config::StoreLocation& where) {
+    return std::ranges::any_of(backups.cluster().stores, [&](const std::string& name) {
+      return config::PortableLocation(*backups.config().FindStore(name)) == where;
+    });
+  };
+  const auto left = std::ranges::find_if(record.former_stores, has);
+  if (left == record.former_stores.end() || !record.successor || has(*record.successor)) return "";
+  return fmt::format(
+      "the backups have moved from {} to {}, so no kit reads this keeper's: run `store move` again",
+      left->location, record.successor->location);
 }
 
 absl::StatusOr<std::vector<absl::StatusOr<OtherStores>>> ReadOtherStores(

@@ -17,6 +17,9 @@ namespace repository {
 absl::Status RecordRetention(const Repository& backups);
 absl::Status RecordStores(const Repository& backups);
 
+// A line for people if this keeper writes to a store that `store move` has left; else empty.
+std::string MissedMove(const Repository& backups);
+
 // The window while a keeper runs that records none: a hundred years.
 inline constexpr base::Duration kUnknownWindow = std::chrono::hours(24 * 365 * 100);
 
