@@ -220,6 +220,19 @@ def test_a_keeper_that_missed_a_move_follows_when_it_is_repeated(site, old_is):
     check_whole(site, values)
 
 
+def test_a_keeper_that_missed_a_move_follows_after_a_theft(site):
+    values = written_by_each(site.add_cluster("trade", keepers=2), "early")
+    site.kit = move(site, "new", site.keepers["trade"][0]).json["recovery_kit"]
+    site.kit = site.rotate("--stolen")
+    values |= written_by_each(site, "rotated")
+    assert "--from" in move(site, "new", code=USAGE).err
+    command = ("store", "move", "new", "--from", "store", "--kit", site.kit, *site.keeper_flags(), "--yes", "-o", "json")
+    kit = site.run(*command).json["recovery_kit"]
+    assert site.run(*command).json["changed"] == []
+    shutil.rmtree(site.folder / "store")
+    check_whole(site, values, kit)
+
+
 @pytest.mark.slow
 @pytest.mark.parametrize("comes_back", ["as it was", "empty"])
 def test_a_host_that_was_gone_during_a_move_gets_the_new_store(new_plane, operator, comes_back):

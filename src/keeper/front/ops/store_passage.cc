@@ -57,6 +57,14 @@ absl::StatusOr<std::optional<config::Store>> StoreToLeave(const Context& context
                                      context.cluster.name, all));
 }
 
+// A theft makes a former store one of the cluster's again if a keeper still writes there.
+bool NamesStoreInUse(const Context& context, const StoreMove& move, const Passage& passage) {
+  if (move.from.empty()) return false;
+  const auto named = StoreToLeave(context, move, config::PortableLocation(passage.to));
+  return named.ok() && named->has_value() &&
+         std::ranges::count(passage.former_stores, config::PortableLocation(**named)) == 0;
+}
+
 // Whoever deletes the old store would delete the new one.
 bool LiesInStore(const config::Store& inner, const config::Store& outer) {
   if (inner.type != outer.type) return false;
@@ -161,7 +169,7 @@ absl::StatusOr<Passage> FindPassage(const Context& context, const StoreMove& mov
   passage.former_stores = record.former_stores;
   if (record.moving_from.has_value()) {
     RETURN_IF_ERROR(FindUnfinished(context, record, &passage));
-  } else if (record.successor != portable) {
+  } else if (record.successor != portable || NamesStoreInUse(context, move, passage)) {
     ASSIGN_OR_RETURN(passage.from, StoreToLeave(context, move, portable));
   }
   if (!passage.from.has_value()) {
@@ -207,8 +215,8 @@ absl::StatusOr<KeeperPassage> FindPassageOf(const Context& context, const StoreM
       return own;
     }
     if (!has([&](const StoreLocation& one) { return one.location == to.location; })) {
-      return Failure(kUsage, fmt::format("{} on {} has no store {}: let the kit name the store as "
-                                         "the keepers do",
+      return Failure(kUsage, fmt::format("{} on {} has no store {}: give --from with the one to "
+                                         "leave, which the kit must name as the keepers do",
                                          keeper.config_path, keeper.host, from));
     }
   }
