@@ -26,6 +26,13 @@ namespace {
 
 constexpr char kPastDb[] = "/simulated-machine/past.db";
 
+// For --verbose. The log would drop repeated lines.
+template <typename... Args>
+void Trace(fmt::format_string<Args...> format, Args&&... args) {
+  if (base::LogEnabled(base::LogLevel::kDebug))
+    fmt::print(stderr, "-- {}\n", fmt::format(format, std::forward<Args>(args)...));
+}
+
 // What a person copies from a refusal.
 uint64_t DigestOf(int64_t revision, const Keys& keys) {
   events::LiveRows rows;
@@ -147,9 +154,10 @@ bool PastChecker::Load() {
     stored_[timeline] = StoredOn(timeline, Disputed::kLeftOut);
   for (const catalog::Object& o : backups_->inventory().objects) {
     if (o.pruned || (o.kind != catalog::Kind::kFull && o.kind != catalog::Kind::kSegment)) continue;
-    LOG_DEBUG("stored", {"name", o.name}, {"history", &SenderOf(o) - histories.data()},
-              {"first", o.first_revision}, {"last", o.last_revision}, {"run", o.run % 1000},
-              {"before", o.state_before % 1000}, {"state", o.state % 1000}, {"suspect", o.suspect});
+    Trace("stored {} of history {}: {}-{}, run {}, states {}>{}, seen {}..{} to {}..{} {}", o.name,
+          &SenderOf(o) - histories.data(), o.first_revision, o.last_revision, o.run % 1000,
+          o.state_before % 1000, o.state % 1000, catalog::TimeText(o.first_seen.from), catalog::TimeText(o.first_seen.to),
+          catalog::TimeText(o.last_seen.from), catalog::TimeText(o.last_seen.to), o.suspect);
   }
   return !stored_.empty();
 }
@@ -175,6 +183,8 @@ PastChecker::Answer PastChecker::Read(const catalog::Target& target,
                          ? PlanByNumbers(backups_->inventory(), target, timeline)
                          : ops::FindPoint(context, *backups_, target, timeline, {.state = digest}));
     answer.possibly = point.possibly;
+    for (const ops::Message& message : messages.all()) Trace("told: {}", message.text);
+    Trace("planned {} of {}, state {}, run {}", point.revision, point.timeline.Name(), point.expected.state % 1000, point.expected.last_run % 1000);
     answer.unwatched = is_told("last recorded before that time");
     answer.doubts_clocks = (point.shown_twice && point.possibly > point.revision) ||
                            is_told("clocks differed") || is_told("was set back");
@@ -417,6 +427,31 @@ bool PastChecker::IsDatedTwice(const catalog::Object& watcher, int64_t revision,
   });
 }
 
+// Whether two keepers have recorded one state of the watcher's timeline in two histories, soon after
+// `time`. By the digests their clocks differ.
+bool PastChecker::IsDatedTwiceSoon(const catalog::Object& watcher, catalog::Time time) {
+  const catalog::Parts parts = catalog::PartsOf(backups_->inventory(), watcher.timeline);
+  std::vector<const catalog::Object*> objects = parts.segments;
+  objects.insert(objects.end(), parts.fulls.begin(), parts.fulls.end());
+  for (const catalog::Object* early : objects) {
+    if (*early->writer != *watcher.writer) continue;
+    for (const catalog::Object* late : objects) {
+      const int64_t absent = late->last_revision + (late->kind == catalog::Kind::kFull ? 1 : 0);
+      const int64_t both = std::min(early->last_revision, late->last_revision);
+      const bool contradicts =
+          (absent <= early->last_revision && early->last_seen.to < late->last_seen.from) ||
+          (late->kind == catalog::Kind::kSegment && late->first_revision <= early->last_revision &&
+           early->last_seen.to < late->first_seen.from);
+      if (contradicts && *late->writer != *early->writer && &SenderOf(*late) != &SenderOf(*early) &&
+          time <= late->last_seen.from && early->last_seen.to < time + std::chrono::minutes(10) &&
+          Has(SenderOf(*early), StateOf(SenderOf(*late), both))) {
+        return true;
+      }
+    }
+  }
+  return false;
+}
+
 // As if its cluster had run beside that of `own`, unwatched.
 bool PastChecker::AnotherTimelineGoesOn(const catalog::Timeline& own, catalog::Time time) const {
   return std::ranges::any_of(stored_, [&](const auto& other) {
@@ -453,6 +488,9 @@ void PastChecker::AskTime(catalog::Time time) {
     }
   }
   if (!watched.empty()) ++probes["times that a run has watched"];
+  for (const Running& one : running) {
+    Trace("at {} history {} had revision {}; {} watched", catalog::TimeText(time), one.history - histories.data(), one.state.first, watched.size());
+  }
   const Answer answer = Read(time, std::nullopt);
 
   if (!answer.state.ok()) {
@@ -475,7 +513,10 @@ void PastChecker::AskTime(catalog::Time time) {
   if (std::ranges::count(running, given, &Running::state) > 0) return;
 
   if (!watched.empty()) {
-    if (!clock_in_doubt || !answer.doubts_clocks)
+    const auto skewed = [&](const Running& one) {
+      return IsDatedTwiceSoon(*WatcherAt(*one.history, time), time);
+    };
+    if (!answer.doubts_clocks || !(clock_in_doubt || std::ranges::any_of(watched, skewed)))
       return Expect(answer, watched.front().state, question);
     ++probes["allowed: an earlier state where clocks seem to differ"];
     return;

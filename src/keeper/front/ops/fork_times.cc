@@ -83,9 +83,19 @@ const catalog::Recording* NeverReached(const std::vector<catalog::Recording>& al
     if (one.last >= revision) reached.insert(*one.front().writer);
   }
   const auto found = std::ranges::find_if(all, [&](const catalog::Recording& one) {
-    return one.EndedAt() > time && one.back().state != 0 && !reached.contains(*one.front().writer);
+    return one.EndedAt() > time && !reached.contains(*one.front().writer);
   });
   return found == all.end() ? nullptr : &*found;
+}
+
+// The last time at which a run knew that `revision` did not exist yet.
+catalog::Time AbsentAt(const catalog::Recording& run, int64_t revision) {
+  catalog::Time last{0};
+  for (const catalog::Object* segment : run.objects) {
+    if (segment->first_revision <= revision) last = std::max(last, segment->first_seen.from);
+    if (segment->last_revision <= revision) last = std::max(last, segment->last_seen.from);
+  }
+  return last;
 }
 
 }  // namespace
@@ -116,13 +126,18 @@ absl::StatusOr<ExactPoint> Forks::SeenBy(const Recording& recording, catalog::Ti
 
 // Whether two observers of `time` are of one history.
 bool Forks::Precedes(const ExactPoint& one, const ExactPoint& ahead, catalog::Time time) {
+  const auto is_proven_watcher = [&](const ExactPoint& observer) {
+    return observer.expected.state != 0 && observer.by->WasWatching(time);
+  };
+  // Not if it had seen a revision before the watcher's cluster had one, whatever the digests say.
+  if (is_proven_watcher(one) && !ahead.by->WasWatching(time) && one.revision < ahead.revision &&
+      AbsentAt(*one.by, ahead.revision) > ahead.seen.to + catalog::kClocksApart) {
+    return false;
+  }
   for (const auto& [state, other] : {std::pair(&one, &ahead), std::pair(&ahead, &one)}) {
     const uint64_t found = reader_.At(*other->by, state->revision);
     if (found != 0 && state->expected.state != 0) return found == state->expected.state;
   }
-  const auto is_proven_watcher = [&](const ExactPoint& observer) {
-    return observer.expected.state != 0 && observer.by->WasWatching(time);
-  };
   // Keepers that could not see each other may have given one history two timelines.
   if (!is_proven_watcher(one) || !is_proven_watcher(ahead))
     return ahead.timeline == one.timeline || Has(ahead.timeline, one) || Has(one.timeline, ahead);
@@ -180,6 +195,10 @@ absl::StatusOr<ExactPoint> Forks::OfTime(catalog::Time time,
       named.value_or(planned.ok() ? planned->timeline : catalog::LivingAt(inventory_, time));
   const std::vector<Recording>& all = RecordingsOf(timeline);
   std::vector<const Recording*> observers = ObserversAt(all, time);
+  const auto watched_with_digests = [&](const Recording* one) {
+    return one->WasWatching(time) && ObjectAt(*one, time).state_before != 0;
+  };
+  std::ranges::stable_partition(observers, watched_with_digests);
   const bool watched = !observers.empty() && observers.front()->WasWatching(time);
   const bool seen_later =
       std::ranges::any_of(all, [&](const Recording& one) { return one.EndedAt() > time; });
@@ -239,7 +258,9 @@ absl::StatusOr<ExactPoint> Forks::OfTime(catalog::Time time,
       if (const Recording* behind = NeverReached(all, seen->revision, time)) {
         return Choose(
             "may have that time: a clone ran beside the cluster, or a keeper's clock is wrong",
-            {*seen, {timeline, behind->last, {behind->back().state}, behind->last, behind}});
+            {*seen, behind->back().state != 0
+                        ? ExactPoint{timeline, behind->last, {behind->back().state}, behind->last, behind}
+                        : WithProof({timeline, planned->revision, {}, planned->revision})});
       }
     }
   }
@@ -251,6 +272,18 @@ absl::StatusOr<ExactPoint> Forks::OfTime(catalog::Time time,
     return Choose(fmt::format("have revision {}", planned->revision), choices);
   ExactPoint exact{timeline, planned->revision, {}, planned->possibly};
   if (!choices.empty()) exact.expected.state = choices.front().expected.state;
+  // The plan has mixed the times of all recordings, also of histories that made the same writes at
+  // other times. A watcher with digests overrules it, upwards only within the error bar.
+  absl::Status watchers_unread;
+  if (watched && watched_with_digests(observers.front())) {
+    const absl::StatusOr<ExactPoint> watchers = SeenByAll(observers, time);
+    const bool one_clock = !planned->shown_twice && planned->clocks_differ_by == catalog::Time(0);
+    if (watchers.ok() && watchers->revision != exact.revision &&
+        watchers->revision <= (one_clock ? exact.possibly : exact.revision)) {
+      return watchers;
+    }
+    watchers_unread = watchers.status();
+  }
   // A digest that was recorded only later may be that of a later history.
   const Recording* unproven = nullptr;
   for (const ExactPoint& one : recorded) {
@@ -264,13 +297,7 @@ absl::StatusOr<ExactPoint> Forks::OfTime(catalog::Time time,
     if (proves_it || !MayLackDigest(object, exact.revision)) return exact;
     if (exact.revision > one.by->first) unproven = one.by;
   }
-  const auto watched_with_digests = [&](const Recording* one) {
-    return one->WasWatching(time) && ObjectAt(*one, time).state_before != 0;
-  };
-  if (std::ranges::any_of(observers, watched_with_digests)) {
-    ASSIGN_OR_RETURN(const ExactPoint watchers, SeenByAll(observers, time));
-    if (watchers.revision < exact.revision) return watchers;
-  }
+  RETURN_IF_ERROR(watchers_unread);
   if (unproven != nullptr) return WithProofOfRun(exact, *unproven);
   return AsSeenThen(exact, time);
 }
@@ -292,16 +319,19 @@ absl::Status Forks::Offering(const absl::Status& refusal,
 }
 
 // A later digest proves what a run that ended early could not, if the run's segments reach it. One
-// from after the cluster was set back does not: another history may have made the same writes.
+// from before the run, or from after the cluster was set back, does not: another history may have
+// made the same writes.
 ExactPoint Forks::WithProofOfRun(ExactPoint exact, const Recording& run) {
   const catalog::Time set_back =
       SetBackAt(inventory_, exact.revision, catalog::SeenOf(run.ObjectOf(exact.revision)).to);
   exact.expected.last_run = run.front().run;
-  if (set_back != catalog::Time::max()) exact.expected.state = 0;
+  exact.expected.state = 0;
   for (const bool snapshots : {false, true}) {
     for (const Recording& one : RecordingsOf(exact.timeline)) {
-      if (exact.expected.state == 0 && one.IsSnapshot() == snapshots && one.BeganAt() < set_back)
+      if (exact.expected.state == 0 && one.IsSnapshot() == snapshots && one.BeganAt() < set_back &&
+          one.EndedAt() + catalog::kClocksApart >= run.BeganAt()) {
         exact.expected.state = reader_.At(one, exact.revision);
+      }
     }
   }
   return exact;

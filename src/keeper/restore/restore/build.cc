@@ -144,6 +144,14 @@ class Builder {
 
   absl::Status CheckState(const bolt::ReadTx& built) {
     const uint64_t last_run = materials_.segments.empty() ? 0 : materials_.segments.back().run;
+    const uint64_t wanted_run = materials_.expected.last_run;
+    if (wanted_run != 0 && wanted_run != last_run) {
+      mismatch_ = true;
+      return kUnproven.On(base::MakeStatus(
+          absl::StatusCode::kDataLoss,
+          "proof failed: nothing shows that revision {} had this content at that time",
+          materials_.revision));
+    }
     if (recorded_ == 0 && materials_.revision == materials_.base.last_revision)
       recorded_ = materials_.base.state;
     if (recorded_ == 0 && last_run == 0) return CheckJoins(built);
@@ -152,14 +160,6 @@ class Builder {
           absl::StatusCode::kFailedPrecondition,
           "no proof: no keeper has recorded a digest of revision {}, since it was archived before "
           "the member's keys were read; `restore --unproven` restores it anyway",
-          materials_.revision));
-    }
-    const uint64_t wanted_run = materials_.expected.last_run;
-    if (wanted_run != 0 && wanted_run != last_run) {
-      mismatch_ = true;
-      return kUnproven.On(base::MakeStatus(
-          absl::StatusCode::kDataLoss,
-          "proof failed: nothing shows that revision {} had this content at that time",
           materials_.revision));
     }
     const absl::Status same = Compare(built, materials_.revision, recorded_);
@@ -385,17 +385,32 @@ std::vector<std::string> NamesIn(const Materials& materials) {
   return names;
 }
 
+// The first snapshot of any timeline that was taken since the wanted revision, and holds it.
+const catalog::Object* NextHolder(const catalog::Inventory& inventory, const Materials& wanted,
+                                  const std::set<std::vector<std::string>>& failed) {
+  const catalog::Time since =
+      catalog::BeganAt(wanted.segments.empty() ? wanted.base : wanted.segments.back());
+  const auto order = [&](const catalog::Object& full) {
+    return std::pair(catalog::BeganAt(full) < since, catalog::BeganAt(full));
+  };
+  const catalog::Object* next = nullptr;
+  for (const catalog::Object& one : inventory.objects) {
+    if (one.kind == catalog::Kind::kFull && catalog::Usable(one) &&
+        one.compact_revision <= wanted.revision && wanted.revision < one.last_revision &&
+        !failed.contains({one.name}) && (next == nullptr || order(one) < order(*next))) {
+      next = &one;
+    }
+  }
+  return next;
+}
+
 // Where the recorded digests lead to materials that have failed, their snapshot is left out.
 std::optional<Materials> ByDigests(repository::Fetcher& fetcher, const Materials& wanted,
                                    const std::set<std::vector<std::string>>& failed,
                                    catalog::Inventory* inventory) {
   // Runs without digests may lead to many snapshots of another history, and use up all attempts.
   if (failed.size() == 2 && wanted.expected.last_run == 0) {
-    catalog::Parts holders = catalog::PartsOf(*inventory, wanted.base.timeline);
-    std::erase_if(holders.fulls, [&](const catalog::Object* full) {
-      return full->last_revision <= wanted.revision || failed.contains({full->name});
-    });
-    if (const catalog::Object* holder = catalog::ChooseBase(holders, {}, wanted.revision)) {
+    if (const catalog::Object* holder = NextHolder(*inventory, wanted, failed)) {
       return MaterialsLike(
           wanted, *inventory,
           {.timeline = holder->timeline, .base = holder, .revision = wanted.revision});
