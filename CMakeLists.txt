@@ -42,6 +42,9 @@ if(CMAKE_SYSTEM_PROCESSOR STREQUAL "aarch64")
   # Bytes and floating point behave as on amd64, where the fuzzers and simulators run.
   add_compile_options(-fsigned-char -ffp-contract=off -Wno-psabi)
 endif()
+# A libstdc++ that was configured for an old glibc, as conda-forge's is, times every wait of a condition variable by the wall clock.
+# Setting the clock back would then stall the programs for as long.
+add_compile_definitions(_GLIBCXX_USE_PTHREAD_COND_CLOCKWAIT=1)
 if(ENGRAM_SANITIZE)
   add_compile_options(-fsanitize=${ENGRAM_SANITIZE} -fno-sanitize-recover=all)
   add_link_options(-fsanitize=${ENGRAM_SANITIZE})
