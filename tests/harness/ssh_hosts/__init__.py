@@ -27,8 +27,8 @@ def pod(*command):
 
 def new_authority(folder):
     folder.mkdir(parents=True, exist_ok=True)
-    subprocess.run(["openssl", "req", "-x509", *NEW_KEY, "-keyout", "ca.key", "-out", "ca.crt", "-subj", "/CN=etcd-ca"], cwd=folder, check=True,
-                   capture_output=True)
+    subprocess.run(["openssl", "req", "-x509", *NEW_KEY, "-keyout", "ca.key", "-out", "ca.crt", "-subj", "/CN=etcd-ca",
+                    "-addext", "keyUsage=keyCertSign,cRLSign"], cwd=folder, check=True, capture_output=True)
 
 
 def issue(authority, folder, address):

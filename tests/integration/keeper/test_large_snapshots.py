@@ -4,12 +4,12 @@ import contextlib
 import hashlib
 import os
 import pty
-import select
 import signal
 import subprocess
 
 import pytest
 from engram_testing import BIN
+from harness.readable import readable
 from rig import DAMAGED, KEEPER, compare, program, rng, spawn, tool
 
 ERASE = b"\r\033[K"
@@ -74,7 +74,7 @@ def test_a_terminal_shows_a_long_step_and_then_only_the_result(r, which):
     process = spawn(command, stdout=inside, stderr=inside, env={**os.environ, "TERM": "xterm"})
     os.close(inside)
     try:
-        assert select.select([terminal], [], [], 60)[0]
+        assert readable([terminal], 60)
         shown = os.read(terminal, 4096)
     finally:
         r.member.process.send_signal(signal.SIGCONT)

@@ -2,7 +2,6 @@
 import contextlib
 import json
 import os
-import select
 import socket
 import socketserver
 import sys
@@ -10,6 +9,7 @@ import threading
 
 import pytest
 from fake_kube import fake_kube
+from harness.readable import readable
 from rig import Tls, wait_for
 
 
@@ -34,7 +34,7 @@ def socks_proxy(port, names):
             names.append(self.read(self.read(1)[0] + 2)[:-2].decode())
             self.request.sendall(b"\5\0\0\1" + bytes(6))
             with socket.create_connection(("127.0.0.1", port)) as server, contextlib.suppress(ConnectionError):
-                while data := (source := select.select([server, self.request], [], [])[0][0]).recv(65536):
+                while data := (source := readable([server, self.request])[0]).recv(65536):
                     (self.request if source is server else server).sendall(data)
 
     with socketserver.ThreadingTCPServer(("127.0.0.1", 0), Handler) as proxy:

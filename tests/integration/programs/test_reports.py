@@ -5,7 +5,6 @@ import http.client
 import json
 import os
 import pty
-import select
 import signal
 import socket
 import struct
@@ -13,6 +12,7 @@ import subprocess
 import termios
 
 from engram_testing import BIN, Server, b64, free_port, running, scratch, wait_for
+from harness.readable import readable
 
 
 def run(program, *args, stdin=None, seconds=60):
@@ -219,7 +219,7 @@ def test_r30_a_watch_notices_a_server_that_stands_still():
             server.process.send_signal(signal.SIGSTOP)
             wait_for("the client's notice", lambda: "the watch is interrupted" in log.read_text())
             server.process.send_signal(signal.SIGCONT)
-            wait_for("the new watcher", lambda: server.put("k", "v") and select.select([watch.stdout], [], [], 0.2)[0])
+            wait_for("the new watcher", lambda: server.put("k", "v") and readable([watch.stdout], 0.2))
             assert watch.stdout.readline() == b"PUT\n"
         finally:
             server.process.send_signal(signal.SIGCONT)
