@@ -108,7 +108,7 @@ PastChecker::Stored PastChecker::StoredOn(const catalog::Timeline& timeline, Dis
   const catalog::Inventory& inventory = backups_->inventory();
   const catalog::Parts parts = catalog::PartsOf(inventory, timeline);
   Stored stored;
-  std::set<State> reached;
+  std::set<State> reached, held;  // segments continue only the end of a snapshot
   const auto record = [&](const History& history, int64_t revision) {
     const State state = StateOf(history, revision);
     stored.recorded.insert(state);
@@ -121,9 +121,10 @@ PastChecker::Stored PastChecker::StoredOn(const catalog::Timeline& timeline, Dis
         (catalog::IsDisputed(*snapshot) || catalog::IsDistrusted(*snapshot))) {
       continue;
     }
-    for (int64_t r = std::max<int64_t>(1, snapshot->compact_revision); r <= snapshot->last_revision;
+    for (int64_t r = std::max<int64_t>(1, snapshot->compact_revision); r < snapshot->last_revision;
          ++r)
-      reached.insert(record(SenderOf(*snapshot), r));
+      held.insert(record(SenderOf(*snapshot), r));
+    reached.insert(record(SenderOf(*snapshot), snapshot->last_revision));
   }
   std::multimap<State, State> steps;
   for (const catalog::Object* segment : parts.segments) {
@@ -139,6 +140,7 @@ PastChecker::Stored PastChecker::StoredOn(const catalog::Timeline& timeline, Dis
   for (const auto& [from, to] : steps) {
     if (reached.contains(from)) reached.insert(to);
   }
+  reached.merge(held);
   std::ranges::set_intersection(reached, stored.recorded,
                                 std::inserter(stored.restorable, stored.restorable.end()));
   return stored;
@@ -156,8 +158,9 @@ bool PastChecker::Load() {
     if (o.pruned || (o.kind != catalog::Kind::kFull && o.kind != catalog::Kind::kSegment)) continue;
     Trace("stored {} of history {}: {}-{}, run {}, states {}>{}, seen {}..{} to {}..{} {}", o.name,
           &SenderOf(o) - histories.data(), o.first_revision, o.last_revision, o.run % 1000,
-          o.state_before % 1000, o.state % 1000, catalog::TimeText(o.first_seen.from), catalog::TimeText(o.first_seen.to),
-          catalog::TimeText(o.last_seen.from), catalog::TimeText(o.last_seen.to), o.suspect);
+          o.state_before % 1000, o.state % 1000, catalog::TimeText(o.first_seen.from),
+          catalog::TimeText(o.first_seen.to), catalog::TimeText(o.last_seen.from),
+          catalog::TimeText(o.last_seen.to), o.suspect);
   }
   return !stored_.empty();
 }
@@ -184,7 +187,8 @@ PastChecker::Answer PastChecker::Read(const catalog::Target& target,
                          : ops::FindPoint(context, *backups_, target, timeline, {.state = digest}));
     answer.possibly = point.possibly;
     for (const ops::Message& message : messages.all()) Trace("told: {}", message.text);
-    Trace("planned {} of {}, state {}, run {}", point.revision, point.timeline.Name(), point.expected.state % 1000, point.expected.last_run % 1000);
+    Trace("planned {} of {}, state {}, run {}", point.revision, point.timeline.Name(),
+          point.expected.state % 1000, point.expected.last_run % 1000);
     answer.unwatched = is_told("last recorded before that time");
     answer.doubts_clocks = (point.shown_twice && point.possibly > point.revision) ||
                            is_told("clocks differed") || is_told("was set back");
@@ -427,31 +431,6 @@ bool PastChecker::IsDatedTwice(const catalog::Object& watcher, int64_t revision,
   });
 }
 
-// Whether two keepers have recorded one state of the watcher's timeline in two histories, soon after
-// `time`. By the digests their clocks differ.
-bool PastChecker::IsDatedTwiceSoon(const catalog::Object& watcher, catalog::Time time) {
-  const catalog::Parts parts = catalog::PartsOf(backups_->inventory(), watcher.timeline);
-  std::vector<const catalog::Object*> objects = parts.segments;
-  objects.insert(objects.end(), parts.fulls.begin(), parts.fulls.end());
-  for (const catalog::Object* early : objects) {
-    if (*early->writer != *watcher.writer) continue;
-    for (const catalog::Object* late : objects) {
-      const int64_t absent = late->last_revision + (late->kind == catalog::Kind::kFull ? 1 : 0);
-      const int64_t both = std::min(early->last_revision, late->last_revision);
-      const bool contradicts =
-          (absent <= early->last_revision && early->last_seen.to < late->last_seen.from) ||
-          (late->kind == catalog::Kind::kSegment && late->first_revision <= early->last_revision &&
-           early->last_seen.to < late->first_seen.from);
-      if (contradicts && *late->writer != *early->writer && &SenderOf(*late) != &SenderOf(*early) &&
-          time <= late->last_seen.from && early->last_seen.to < time + std::chrono::minutes(10) &&
-          Has(SenderOf(*early), StateOf(SenderOf(*late), both))) {
-        return true;
-      }
-    }
-  }
-  return false;
-}
-
 // As if its cluster had run beside that of `own`, unwatched.
 bool PastChecker::AnotherTimelineGoesOn(const catalog::Timeline& own, catalog::Time time) const {
   return std::ranges::any_of(stored_, [&](const auto& other) {
@@ -489,7 +468,8 @@ void PastChecker::AskTime(catalog::Time time) {
   }
   if (!watched.empty()) ++probes["times that a run has watched"];
   for (const Running& one : running) {
-    Trace("at {} history {} had revision {}; {} watched", catalog::TimeText(time), one.history - histories.data(), one.state.first, watched.size());
+    Trace("at {} history {} had revision {}; {} watched", catalog::TimeText(time),
+          one.history - histories.data(), one.state.first, watched.size());
   }
   const Answer answer = Read(time, std::nullopt);
 
@@ -513,10 +493,7 @@ void PastChecker::AskTime(catalog::Time time) {
   if (std::ranges::count(running, given, &Running::state) > 0) return;
 
   if (!watched.empty()) {
-    const auto skewed = [&](const Running& one) {
-      return IsDatedTwiceSoon(*WatcherAt(*one.history, time), time);
-    };
-    if (!answer.doubts_clocks || !(clock_in_doubt || std::ranges::any_of(watched, skewed)))
+    if (!clock_in_doubt || !answer.doubts_clocks)
       return Expect(answer, watched.front().state, question);
     ++probes["allowed: an earlier state where clocks seem to differ"];
     return;

@@ -91,7 +91,6 @@ class PastChecker {
   bool Offers(const Answer& refusal, const State& state) const;
   const catalog::Object* WatcherAt(const History& history, catalog::Time time) const;
   bool IsDatedTwice(const catalog::Object& watcher, int64_t revision, catalog::Time time);
-  bool IsDatedTwiceSoon(const catalog::Object& watcher, catalog::Time time);
   bool AnotherTimelineGoesOn(const catalog::Timeline& own, catalog::Time time) const;
   void ExpectNothingLost();
   void Expect(const Answer& answer, const State& wanted, const std::string& question);

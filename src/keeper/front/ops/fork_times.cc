@@ -185,6 +185,23 @@ absl::StatusOr<ExactPoint> Forks::SeenByAll(const std::vector<const Recording*>&
   return exact.expected.state == 0 ? WithProofOfRun(exact, *exact.by) : exact;
 }
 
+// Whether another clock had not come to the revision at `time`: that of a watcher, or of a
+// recording that digests link with `seen`. The times of any other may be those of another history.
+bool Forks::IsDatedLater(const ExactPoint& seen, catalog::Time time) {
+  const catalog::Histories& histories = reader_.Compared(seen.timeline);
+  return std::ranges::any_of(histories.recordings(), [&](const Recording& one) {
+    if (one.WasWatching(time)) {
+      const absl::StatusOr<ExactPoint> then = SeenBy(one, time);
+      return !then.ok() || then->possibly < seen.revision;
+    }
+    const bool later = one.IsSnapshot()
+                           ? one.last < seen.revision && catalog::SeenOf(one.front()).from > time
+                           : AbsentAt(one, seen.revision) > time;
+    const bool before_digests = one.front().run == 0 && one.front().state == 0;
+    return later && (before_digests || &histories.EndOf(one) == &histories.EndOf(*seen.by));
+  });
+}
+
 absl::StatusOr<ExactPoint> Forks::OfTime(catalog::Time time,
                                          const std::optional<catalog::Timeline>& named,
                                          const absl::StatusOr<catalog::RestorePoint>& planned) {
@@ -200,6 +217,7 @@ absl::StatusOr<ExactPoint> Forks::OfTime(catalog::Time time,
   };
   std::ranges::stable_partition(observers, watched_with_digests);
   const bool watched = !observers.empty() && observers.front()->WasWatching(time);
+  const bool proven = watched && watched_with_digests(observers.front());
   const bool seen_later =
       std::ranges::any_of(all, [&](const Recording& one) { return one.EndedAt() > time; });
 
@@ -226,7 +244,7 @@ absl::StatusOr<ExactPoint> Forks::OfTime(catalog::Time time,
       !reader_.Compared(timeline).forks().empty()) {
     return SeenByAll(observers, time);
   }
-  if (!planned.ok() && !observers.empty() &&
+  if (!planned.ok() && !observers.empty() && !proven &&
       EndsHistory(inventory_, reader_.Compared(timeline), *observers.front(), time)) {
     if (time <= catalog::Timetable(inventory_, timeline).end().value_or(time))
       return SeenByAll(observers, time);
@@ -241,8 +259,13 @@ absl::StatusOr<ExactPoint> Forks::OfTime(catalog::Time time,
           "showed that time");
       return SeenByAll(observers, time);
     }
-    if (!times.ShownTwice(time) && times.clocks_differ_by() == catalog::Time(0))
-      return SeenByAll(observers, time);
+    if (!times.ShownTwice(time)) {
+      const absl::StatusOr<ExactPoint> watchers = SeenByAll(observers, time);
+      if (times.clocks_differ_by() == catalog::Time(0) ||
+          (proven && watchers.ok() && !IsDatedLater(*watchers, time))) {
+        return watchers;
+      }
+    }
   }
 
   // Two histories that have met again are no fork.
@@ -258,9 +281,10 @@ absl::StatusOr<ExactPoint> Forks::OfTime(catalog::Time time,
       if (const Recording* behind = NeverReached(all, seen->revision, time)) {
         return Choose(
             "may have that time: a clone ran beside the cluster, or a keeper's clock is wrong",
-            {*seen, behind->back().state != 0
-                        ? ExactPoint{timeline, behind->last, {behind->back().state}, behind->last, behind}
-                        : WithProof({timeline, planned->revision, {}, planned->revision})});
+            {*seen,
+             behind->back().state != 0
+                 ? ExactPoint{timeline, behind->last, {behind->back().state}, behind->last, behind}
+                 : WithProof({timeline, planned->revision, {}, planned->revision})});
       }
     }
   }
@@ -273,15 +297,30 @@ absl::StatusOr<ExactPoint> Forks::OfTime(catalog::Time time,
   ExactPoint exact{timeline, planned->revision, {}, planned->possibly};
   if (!choices.empty()) exact.expected.state = choices.front().expected.state;
   // The plan has mixed the times of all recordings, also of histories that made the same writes at
-  // other times. A watcher with digests overrules it, upwards only within the error bar.
+  // other times. A watcher with digests overrules it.
   absl::Status watchers_unread;
-  if (watched && watched_with_digests(observers.front())) {
+  if (proven) {
     const absl::StatusOr<ExactPoint> watchers = SeenByAll(observers, time);
-    const bool one_clock = !planned->shown_twice && planned->clocks_differ_by == catalog::Time(0);
-    if (watchers.ok() && watchers->revision != exact.revision &&
-        watchers->revision <= (one_clock ? exact.possibly : exact.revision)) {
+    if (watchers.ok() && watchers->revision < exact.revision) return watchers;
+    if (watchers.ok() && watchers->revision > exact.revision && !planned->shown_twice &&
+        !IsDatedLater(*watchers, time)) {
+      if (planned->clocks_differ_by > catalog::Time(0)) {
+        context_.messages.Warn(
+            "the keepers' clocks may have differed around that time: this is the state by the "
+            "clock of the keeper that was watching");
+      }
       return watchers;
     }
+    if (watchers.ok() && watchers->revision > exact.revision) {
+      exact.possibly = std::max(exact.possibly, watchers->revision);
+      if (!planned->shown_twice && planned->clocks_differ_by == catalog::Time(0) &&
+          IsDatedLater(*watchers, time + catalog::kClocksApart)) {
+        context_.messages.Warn(
+            "the keepers' clocks differed at that time, so the earliest revision that fits is "
+            "used");
+      }
+    }
+    if (ExitOf(watchers.status()) == kUnproven) return watchers;
     watchers_unread = watchers.status();
   }
   // A digest that was recorded only later may be that of a later history.
@@ -319,13 +358,14 @@ absl::Status Forks::Offering(const absl::Status& refusal,
 }
 
 // A later digest proves what a run that ended early could not, if the run's segments reach it. One
-// from before the run, or from after the cluster was set back, does not: another history may have
-// made the same writes.
+// from before the run, from after the cluster was set back, or on a timeline with two histories
+// does not: another history may have made the same writes.
 ExactPoint Forks::WithProofOfRun(ExactPoint exact, const Recording& run) {
   const catalog::Time set_back =
       SetBackAt(inventory_, exact.revision, catalog::SeenOf(run.ObjectOf(exact.revision)).to);
   exact.expected.last_run = run.front().run;
   exact.expected.state = 0;
+  if (!reader_.Compared(exact.timeline).forks().empty()) return exact;
   for (const bool snapshots : {false, true}) {
     for (const Recording& one : RecordingsOf(exact.timeline)) {
       if (exact.expected.state == 0 && one.IsSnapshot() == snapshots && one.BeganAt() < set_back &&

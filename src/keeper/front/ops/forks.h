@@ -92,6 +92,7 @@ class Forks {
     return HolderOf(timeline, state) != nullptr;
   }
   bool Precedes(const ExactPoint& one, const ExactPoint& ahead, catalog::Time time);
+  bool IsDatedLater(const ExactPoint& seen, catalog::Time time);
   absl::Status Offering(const absl::Status& refusal, const std::vector<const Recording*>& watchers,
                         catalog::Time time);
   absl::StatusOr<ExactPoint> BeforeOrAfterBreak(const Recording& last,

@@ -360,6 +360,7 @@ absl::StatusOr<catalog::RestorePoint> SettleLatest(const Context& context, const
 bool IsAdvisedEnd(const catalog::Inventory& inventory, const catalog::RestorePoint& point) {
   const std::optional<catalog::Alarm> alarm = catalog::FindAlarm(inventory);
   return alarm && alarm->last_good && alarm->last_good->timeline == point.timeline &&
+         alarm->last_good->revision == point.revision &&
          point.timeline != catalog::TimelinesOf(inventory).back() &&
          catalog::FindWindows(inventory, point.timeline).windows.back().last_revision ==
              point.revision;

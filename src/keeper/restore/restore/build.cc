@@ -6,6 +6,7 @@
 #include <deque>
 #include <future>
 #include <set>
+#include <tuple>
 #include <unordered_map>
 #include <unordered_set>
 #include <utility>
@@ -290,6 +291,8 @@ class Builder {
     const int64_t before = replay.bounds().revision;
     std::unordered_set<int64_t> leases;
     std::string tombstone;
+    const uint64_t wanted_run = materials_.expected.last_run;
+    const bool is_of_wanted_run = wanted_run == 0 || wanted_run == segment.run;
     const auto cut = materials_.cut_at.find(segment.name);
     const int64_t last = cut == materials_.cut_at.end() ? materials_.revision : cut->second;
     ASSIGN_OR_RETURN(
@@ -298,7 +301,7 @@ class Builder {
           if (revision.revision > last || revision.revision <= replay.bounds().revision) {
             return absl::OkStatus();
           }
-          if (revision.revision == materials_.revision && recorded_ == 0)
+          if (revision.revision == materials_.revision && recorded_ == 0 && is_of_wanted_run)
             recorded_ = revision.state;
           int64_t sub = 0;
           for (const events::EventView& event : revision.events) {
@@ -385,13 +388,23 @@ std::vector<std::string> NamesIn(const Materials& materials) {
   return names;
 }
 
-// The first snapshot of any timeline that was taken since the wanted revision, and holds it.
-const catalog::Object* NextHolder(const catalog::Inventory& inventory, const Materials& wanted,
+// A snapshot of any timeline that holds the wanted revision: one that a run links with the wanted
+// state, or else the first that was taken since.
+const catalog::Object* NextHolder(const catalog::Inventory& inventory, RecordedStates& states,
+                                  const Materials& wanted,
                                   const std::set<std::vector<std::string>>& failed) {
+  std::vector<catalog::Recording> runs =
+      catalog::RecordingsOf(catalog::PartsOf(inventory, wanted.base.timeline));
+  std::erase_if(runs, [&](const catalog::Recording& run) {
+    return states.At(run, wanted.revision) != wanted.expected.state;
+  });
   const catalog::Time since =
       catalog::BeganAt(wanted.segments.empty() ? wanted.base : wanted.segments.back());
   const auto order = [&](const catalog::Object& full) {
-    return std::pair(catalog::BeganAt(full) < since, catalog::BeganAt(full));
+    const bool linked = std::ranges::any_of(runs, [&](const catalog::Recording& run) {
+      return full.state != 0 && states.At(run, full.last_revision) == full.state;
+    });
+    return std::tuple(!linked, catalog::BeganAt(full) < since, catalog::BeganAt(full));
   };
   const catalog::Object* next = nullptr;
   for (const catalog::Object& one : inventory.objects) {
@@ -408,15 +421,15 @@ const catalog::Object* NextHolder(const catalog::Inventory& inventory, const Mat
 std::optional<Materials> ByDigests(repository::Fetcher& fetcher, const Materials& wanted,
                                    const std::set<std::vector<std::string>>& failed,
                                    catalog::Inventory* inventory) {
+  RecordedStates states(*inventory, fetcher);
   // Runs without digests may lead to many snapshots of another history, and use up all attempts.
   if (failed.size() == 2 && wanted.expected.last_run == 0) {
-    if (const catalog::Object* holder = NextHolder(*inventory, wanted, failed)) {
+    if (const catalog::Object* holder = NextHolder(*inventory, states, wanted, failed)) {
       return MaterialsLike(
           wanted, *inventory,
           {.timeline = holder->timeline, .base = holder, .revision = wanted.revision});
     }
   }
-  RecordedStates states(*inventory, fetcher);
   while (const std::optional<catalog::RestorePoint> point =
              states.Trace(wanted.base.timeline, wanted.revision, wanted.expected.state,
                           wanted.expected.last_run)) {
@@ -525,7 +538,8 @@ Materials MaterialsOf(const catalog::Inventory& inventory, const catalog::Restor
       materials.cut_at[piece.segment->name] = piece.last;
   }
   materials.joins = SegmentsAtJoins(inventory, point);
-  if (materials.expected.state == 0 && !point.segments.empty()) {
+  if (materials.expected.state == 0 && materials.expected.last_run == 0 &&
+      !point.segments.empty()) {
     materials.expected.state =
         catalog::StateInCatalog(inventory, materials.segments.back(), point.revision);
   }

@@ -48,7 +48,8 @@ std::vector<Recording> RecordingsOf(const Parts& parts) {
 
   std::map<std::pair<uint64_t, std::string>, size_t> open;
   for (const Object* segment : parts.segments) {
-    const auto [at, is_new] = open.try_emplace({segment->run, *segment->writer}, all.size());
+    const auto [at, is_new] =
+        open.try_emplace({segment->run, segment->run == 0 ? *segment->writer : ""}, all.size());
     if (is_new || all[at->second].last + 1 < segment->first_revision) {
       at->second = all.size();
       all.push_back({{segment}, segment->first_revision - 1, segment->last_revision});
