@@ -10,6 +10,7 @@ import ssl
 import subprocess
 import threading
 from base64 import b64encode
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 import rig
@@ -167,19 +168,27 @@ class Site(contextlib.AbstractContextManager):
     @contextlib.contextmanager
     def writing(self):
         """Writes through each member in turn. At the end each member has all that was acknowledged, and some member has taken a write in every turn."""
+        def put(connection, key):
+            """Returns the error, if any."""
+            try:
+                connection.request("POST", "/v3/kv/put", json.dumps({"key": key}))
+                if "header" not in (answer := json.load(connection.getresponse())):
+                    return answer
+                acknowledged.add(key)
+            except (OSError, http.client.HTTPException, ValueError) as error:
+                connection.close()
+                return error
+
         def write():
             connections = {host: self.connect(host, 30) for host in self.hosts}
             for turn in itertools.count():
-                count = len(acknowledged)
+                errors = []
                 for host, connection in connections.items():
-                    key = b64encode(f"/writer/{turn}/{host.name}".encode()).decode()
-                    try:
-                        connection.request("POST", "/v3/kv/put", json.dumps({"key": key}))
-                        if "header" in json.load(connection.getresponse()):
-                            acknowledged.add(key)
-                    except (OSError, http.client.HTTPException, ValueError):
-                        connection.close()
-                outages.append(len(acknowledged) == count)
+                    # After a broken pipe, Python's ssl reports it again for the thread's other connections.
+                    with ThreadPoolExecutor(1) as own_thread:
+                        errors.append(own_thread.submit(put, connection, b64encode(f"/writer/{turn}/{host.name}".encode()).decode()).result())
+                if all(errors):
+                    outages.append((turn, errors))
                 if stopping.wait(0.2):
                     return
 
@@ -191,6 +200,6 @@ class Site(contextlib.AbstractContextManager):
         finally:
             stopping.set()
             thread.join()
-        assert acknowledged and not any(outages), f"{sum(outages)} of {len(outages)} turns had no quorum"
+        assert acknowledged and not outages, f"no member took a write in these turns: {outages}"
         for host in self.hosts:
             assert acknowledged <= {pair["key"] for pair in host.ctl("get", "--prefix", "--keys-only", "/writer/")["kvs"]}

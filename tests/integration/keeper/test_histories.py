@@ -3,6 +3,7 @@ import json
 import re
 import shlex
 import shutil
+import signal
 import subprocess
 import time
 
@@ -264,8 +265,14 @@ def test_a_timeline_without_a_snapshot_hides_no_time(new_rig):
     def follow(revision):
         wait_for("both keepers", lambda: all(keeper.metric("archived_revision") == revision for keeper in keepers), seconds=90)
 
-    block(r.keeper.store())  # so that each begins a timeline of its own
+    # Each begins a timeline of its own if it sees neither the other's backups nor the same revision.
+    block(r.keeper.store())
+    keepers[1].daemon.send_signal(signal.SIGSTOP)
     revert(r)
+    for _ in range(2):
+        common = r.member.client().put("/common", "v")
+        wait_for("the first keeper", lambda common=common: r.keeper.metric("archived_revision") == common, seconds=90)
+    keepers[1].daemon.send_signal(signal.SIGCONT)
     follow(r.member.client().put("/common", "v"))
     follow(put_keys(r, "kept", 1))
     then = now()

@@ -164,6 +164,7 @@ def read_from_far_away(fleet, folder, cleanup):
     return len(relay.exchanges)
 
 
+@pytest.mark.slow
 def test_a_distant_bucket_gets_few_requests(fleet, tmp_path, cleanup):
     assert read_from_far_away(fleet, tmp_path, cleanup) < 350
 

@@ -46,6 +46,7 @@ def test_a_switch_is_finished_after_kills_and_a_member_that_fails_is_put_back(si
     assert json.loads(site.switch("--to=engram", "-o", "json"))["result"] == "nothing to do"
 
 
+@pytest.mark.slow
 def test_recover_brings_a_new_host_the_image_of_a_switch(tmp_path):
     with Site(tmp_path, names=("m1",)) as site:
         site.download()
