@@ -21,6 +21,9 @@ using catalog::StatesDiffer;
 // longer than they know.
 constexpr catalog::Time kWatchedUnheard = std::chrono::minutes(2);
 
+constexpr char kCloneOrClock[] =
+    "may have that time: a clone ran beside the cluster, or a keeper's clock is wrong";
+
 // Requires that the recording had begun by then.
 const catalog::Object& ObjectAt(const catalog::Recording& one, catalog::Time time) {
   return **std::find_if(one.objects.rbegin(), one.objects.rend(),
@@ -280,7 +283,7 @@ absl::StatusOr<ExactPoint> Forks::OfTime(catalog::Time time,
     if (seen.ok() && seen->expected.state != 0 && planned->revision < seen->revision) {
       if (const Recording* behind = NeverReached(all, seen->revision, time)) {
         return Choose(
-            "may have that time: a clone ran beside the cluster, or a keeper's clock is wrong",
+            kCloneOrClock,
             {*seen,
              behind->back().state != 0
                  ? ExactPoint{timeline, behind->last, {behind->back().state}, behind->last, behind}
@@ -312,6 +315,13 @@ absl::StatusOr<ExactPoint> Forks::OfTime(catalog::Time time,
       return watchers;
     }
     if (watchers.ok() && watchers->revision > exact.revision) {
+      // Without digests, nothing tells a keeper whose clock is ahead from one beside a clone.
+      for (const Recording* other : observers) {
+        if (watched_with_digests(other)) continue;
+        ASSIGN_OR_RETURN(const ExactPoint then, SeenBy(*other, time));
+        ASSIGN_OR_RETURN(const ExactPoint soon, SeenBy(*other, time + catalog::kClocksApart));
+        if (soon.possibly < watchers->revision) return Choose(kCloneOrClock, {*watchers, then});
+      }
       exact.possibly = std::max(exact.possibly, watchers->revision);
       if (!planned->shown_twice && planned->clocks_differ_by == catalog::Time(0) &&
           IsDatedLater(*watchers, time + catalog::kClocksApart)) {
@@ -361,8 +371,9 @@ absl::Status Forks::Offering(const absl::Status& refusal,
 // from before the run, from after the cluster was set back, or on a timeline with two histories
 // does not: another history may have made the same writes.
 ExactPoint Forks::WithProofOfRun(ExactPoint exact, const Recording& run) {
-  const catalog::Time set_back =
-      SetBackAt(inventory_, exact.revision, catalog::SeenOf(run.ObjectOf(exact.revision)).to);
+  const catalog::Time set_back = std::min(
+      SetBackAt(inventory_, exact.revision, catalog::SeenOf(run.ObjectOf(exact.revision)).to),
+      SetBackAt(inventory_, run.last, run.EndedAt()));
   exact.expected.last_run = run.front().run;
   exact.expected.state = 0;
   if (!reader_.Compared(exact.timeline).forks().empty()) return exact;

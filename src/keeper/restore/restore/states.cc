@@ -93,6 +93,9 @@ bool RecordedStates::IsInside(const catalog::Object& object, int64_t revision) c
 uint64_t RecordedStates::At(const Recording& recording, int64_t revision) {
   if (!recording.Spans(revision)) return 0;
   const catalog::Object& object = recording.ObjectOf(revision);
+  // The run may have read the member just after this segment had left.
+  if (catalog::AwaitsProof(object) && revision == object.last_revision && revision < recording.last)
+    return catalog::StateInCatalog(inventory_, recording.ObjectOf(revision + 1), revision);
   if (!IsInside(object, revision)) return catalog::StateInCatalog(inventory_, object, revision);
   const auto& inside = Inside(object);
   return inside.ok() ? (*inside)[static_cast<size_t>(revision - object.first_revision)].state : 0;

@@ -88,10 +88,11 @@ bool Histories::StandsAlone(const Recording& snapshot, int64_t revision) const {
   const auto next = next_.find(&snapshot);
   return std::ranges::none_of(recordings_, [&](const Recording& other) {
     if (&other == &snapshot || !other.Holds(revision) || other.back().state == 0) return false;
-    if (!other.IsSnapshot() && next != next_.end() && next->second == &other &&
-        (other.ObjectOf(revision).state_before != 0 ||
-         StateInCatalog(inventory_, other.ObjectOf(revision), revision) != 0)) {
-      return true;
+    if (!other.IsSnapshot()) {
+      const Object& segment = other.ObjectOf(revision);
+      if (segment.state_before == 0 && StateInCatalog(inventory_, segment, revision) == 0)
+        return false;
+      if (next != next_.end() && next->second == &other) return true;
     }
     // Of two equal snapshots, the first one is read.
     return std::pair(other.last, &other) < std::pair(snapshot.last, &snapshot) &&
