@@ -22,14 +22,14 @@ if(CMAKE_CXX_COMPILER_ID STREQUAL "GNU")
   # GCC reports false positives of these in inlined standard library code.
   list(APPEND ENGRAM_WARNINGS -Wno-restrict -Wno-maybe-uninitialized -Wno-stringop-overflow -Wno-array-bounds
        -Wno-stringop-overread -Wno-dangling-pointer)
-  # Debian's Abseil includes <ciso646>, which has a #warning.
-  list(APPEND ENGRAM_WARNINGS -Wno-cpp)
 else()
   # As in GCC, where it is not part of -Wconversion.
   list(APPEND ENGRAM_WARNINGS -Wno-sign-conversion)
   # Checks ABSL_GUARDED_BY; see base/mutex.h.
   list(APPEND ENGRAM_WARNINGS -Wthread-safety)
 endif()
+# Debian's Abseil includes <ciso646>, which has a #warning.
+list(APPEND ENGRAM_WARNINGS -Wno-cpp)
 
 # Clang accepts a precompiled header only with the same threading flag, and ccache can keep one only without a timestamp.
 add_compile_options(-pthread "$<$<COMPILE_LANG_AND_ID:CXX,Clang>:SHELL:-Xclang -fno-pch-timestamp>")

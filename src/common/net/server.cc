@@ -83,7 +83,7 @@ void ConnectionQuota::GiveBack() {
 }
 
 struct Server::Impl {
-  explicit Impl(LoopPool& pool) : loops(pool) {}
+  explicit Impl(LoopPool& pool);
 
   class ListenerImpl;
   struct PerLoop;
@@ -316,6 +316,8 @@ class Server::Impl::ListenerImpl final : public Listener {
   std::vector<std::unique_ptr<PerLoop>> per_loop_;
   std::vector<std::unique_ptr<Acceptor>> acceptors_;
 };
+
+Server::Impl::Impl(LoopPool& pool) : loops(pool) {}
 
 bool Server::Impl::StopAccepting() {
   if (!std::exchange(accepting, false)) return false;
