@@ -7,7 +7,8 @@ namespace ledger {
 absl::Status ReadJsonLine(simdjson::dom::parser& parser, std::string_view line,
                           absl::FunctionRef<void(Fields&)> read) {
   simdjson::dom::element parsed;
-  if (parser.parse(line.data(), line.size()).get(parsed) != simdjson::SUCCESS) {
+  // An empty view may have no address, which simdjson would pass to memcpy.
+  if (line.empty() || parser.parse(line.data(), line.size()).get(parsed) != simdjson::SUCCESS) {
     return absl::DataLossError("it is not JSON");
   }
   Fields in(parsed);
