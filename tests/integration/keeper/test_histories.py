@@ -263,7 +263,9 @@ def test_a_timeline_without_a_snapshot_hides_no_time(new_rig):
     first = r.keeper.living()["timeline"]
 
     def follow(revision):
-        wait_for("both keepers", lambda: all(keeper.metric("archived_revision") == revision for keeper in keepers), seconds=90)
+        for keeper in keepers:
+            wait_for(f"revision {revision} in {keeper.folder.name}",
+                     lambda keeper=keeper: keeper.guards() is not None and keeper.metric("archived_revision") == revision, seconds=90)
 
     # Each begins a timeline of its own if it sees neither the other's backups nor the same revision.
     block(r.keeper.store())
