@@ -9,7 +9,7 @@ import tarfile
 import tempfile
 from pathlib import Path
 
-from engram_testing import ROOT
+from engram_testing import BIN, ROOT
 
 ARCHITECTURE = {"x86_64": "amd64", "aarch64": "arm64"}.get(platform.machine())
 LOADER = "/lib64/ld-linux-x86-64.so.2" if ARCHITECTURE == "amd64" else "/lib/ld-linux-aarch64.so.1"
@@ -61,6 +61,8 @@ def engram_image(bin_dir, kind="image"):
     """What scripts/package makes of these programs: (the image's name, the archive)."""
     with tempfile.TemporaryDirectory() as work:
         Path(work, "bin").symlink_to(bin_dir)
+        # It names the compiler whose libraries go into the image.
+        Path(work, "CMakeCache.txt").symlink_to(Path(BIN, "engram").resolve().parent.parent / "CMakeCache.txt")
         subprocess.run([sys.executable, "-B", ROOT / "packaging/dist.py", work, f"{work}/out", kind], check=True, stdout=subprocess.DEVNULL)
         (archive,) = Path(work, "out").glob("*.tar")
         with tarfile.open(archive) as opened:
