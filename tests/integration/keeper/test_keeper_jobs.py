@@ -1,4 +1,5 @@
 """`keys rotate` and `store move` on hosts with real members and keepers."""
+import contextlib
 import itertools
 import json
 import shutil
@@ -10,8 +11,8 @@ from engram_testing import wait_for
 from generated_history import Fleet
 from harness.ssh_hosts import KEEPER, PKI
 from harness.store_relay import StoreRelay
-from rig import KEY
-from test_protect import CHANGES, POD, UNREACHABLE, UNSAFE, USAGE, daemons, grow, new_plane, operator, set_up_of, set_up_with_the_last_release  # noqa: F401
+from rig import KEY, UNREACHABLE, UNSAFE, USAGE
+from test_protect import CHANGES, POD, Operator, daemons, grow, new_plane, operator, set_up_of, set_up_with_the_last_release  # noqa: F401
 from test_recover import check_whole, move
 
 # ruff: noqa: F811
@@ -89,6 +90,37 @@ def test_new_keys_and_a_new_store_leave_the_first_kit_valid(new_plane, operator)
     running = daemons(plane)
     assert json.loads(operator.ok(*job(operator, plane, *move_words(operator), "-o", "json")))["result"] == "nothing to do"
     assert daemons(plane) == running
+
+
+@pytest.mark.slow
+def test_bad_input_gets_one_line_and_changes_nothing(new_plane, operator, tmp_path):
+    plane, strange = new_plane(("m1",)), new_plane(("s1",))
+    (host,), stranger = plane.members, Operator(tmp_path / "stranger", operator.bucket)
+    operator.protect(plane)
+    stranger.protect(strange, stores=["--store=s3://backups/strange", operator.stores[1]])
+    commands = (("keys", "rotate"), ("keys", "rotate", "--stolen"), move_words(operator))
+
+    def state():
+        with operator.bucket.lock:
+            records = [key for key in operator.bucket.objects() if "/kit/" in key or key.startswith("new/") and "/fulls/" in key]
+        return set_up_of(host), daemons(plane), records, list(tmp_path.glob("*/recovery-kit-*"))
+
+    def check_refused(status, why, *flags, kit=None, env=()):
+        for words in commands:
+            before, done = state(), operator.run(*job(operator, plane, *words, "--yes", kit=kit), *flags, env=env)
+            (line,) = done.stderr.splitlines()
+            assert done.returncode == status and why in line and state() == before
+
+    check_refused(UNREACHABLE, "SignatureDoesNotMatch", env={"AWS_SECRET_ACCESS_KEY": "wrong"})
+    check_refused(KEY, "kit", *operator.stores, kit=stranger.kit)
+    with a_full_host(operator, plane) as refusal:
+        check_refused(*refusal)
+    with plane.hook("exec sleep 15"):
+        check_refused(UNREACHABLE, "no response within", "--timeout=1s")
+    foreign = plane.new_host("foreign")
+    foreign.set_up_member([], {})
+    wait_for("the other cluster", lambda: foreign.ctl("get", "/"), seconds=120)
+    check_refused(UNSAFE, "another cluster", f"--host={foreign.destination}")
 
 
 @pytest.mark.slow
@@ -229,6 +261,18 @@ def joint_ssh(*planes):
             shutil.copy(plane.folder / "up" / host.destination, planes[0].folder / "up")
 
 
+def two_clusters(new_plane, operator):
+    """`prod` and `search`, of one kit. The ssh of the first reaches both."""
+    prod, other = new_plane(("m1",)), new_plane(())
+    other.new_host().stop()
+    grow(other, ("s1",))
+    other.hosts = other.members[:]
+    operator.protect(prod)
+    operator.protect(other, f"--kit={operator.kit}", name="search")
+    joint_ssh(prod, other)
+    return prod, other
+
+
 @pytest.mark.slow
 def test_a_fleet_goes_through_a_rotation_a_move_and_a_theft(new_plane, operator):
     prod, other = new_plane(("m1", "m2", "m3")), new_plane((), units=True)
@@ -273,13 +317,7 @@ def test_a_fleet_goes_through_a_rotation_a_move_and_a_theft(new_plane, operator)
 
 @pytest.mark.slow
 def test_a_cluster_that_fails_keeps_no_other_on_stolen_keys(new_plane, operator):
-    prod, other = new_plane(("m1",)), new_plane(())
-    other.new_host().stop()
-    grow(other, ("s1",))
-    other.hosts = other.members[:]
-    operator.protect(prod)
-    operator.protect(other, f"--kit={operator.kit}", name="search")
-    joint_ssh(prod, other)
+    prod, other = two_clusters(new_plane, operator)
     loot, command = keys_of(prod) + keys_of(other), job(operator, prod, "keys", "rotate", "--stolen", "--yes", "-o", "json")
 
     with prod.hook(f"""case $1$2 in {prod.members[0].destination}*'drill run'*) set -- nowhere "$2";; esac"""):
@@ -294,13 +332,7 @@ def test_a_cluster_that_fails_keeps_no_other_on_stolen_keys(new_plane, operator)
 
 @pytest.mark.slow
 def test_a_cluster_whose_hosts_are_down_keeps_no_other_on_stolen_keys(new_plane, operator):
-    prod, other = new_plane(("m1",)), new_plane(())
-    other.new_host().stop()
-    grow(other, ("s1",))
-    other.hosts = other.members[:]
-    operator.protect(prod)
-    operator.protect(other, f"--kit={operator.kit}", name="search")
-    joint_ssh(prod, other)
+    prod, other = two_clusters(new_plane, operator)
     loot, command = keys_of(prod) + keys_of(other), job(operator, prod, "keys", "rotate", "--stolen", "--yes")
 
     with prod.hook(f'[ "$1" != {prod.members[0].destination} ] || set -- nowhere "$2"'):
@@ -316,6 +348,100 @@ def test_a_cluster_whose_hosts_are_down_keeps_no_other_on_stolen_keys(new_plane,
     check_protected(operator, prod, "prod", kit)
     check_protected(operator, other, "search", kit)
     assert value(operator, "prod", "/meanwhile", meanwhile, kit) == "x"
+
+
+@contextlib.contextmanager
+def waiting_job(operator, plane, *words):
+    """A job that holds the plane's lock, and waits before it restarts the keeper. It must succeed afterwards."""
+    (host,), gate = plane.members, plane.folder / "gate"
+    wait = f"case $1$2 in {host.destination}*engram-keeper.restart*) : >{gate}.reached; until [ -e {gate} ]; do sleep 0.1; done;; esac"
+    with plane.hook(wait), operator.start(*job(operator, plane, *words, "--yes")) as process:
+        try:
+            wait_for("that step", gate.with_suffix(".reached").exists, seconds=120)
+            yield
+        finally:
+            gate.touch()
+        out, err = process.communicate()
+    assert process.returncode == 0, out + err
+
+
+@contextlib.contextmanager
+def a_full_host(operator, plane):
+    (host,) = plane.members
+    host.sh("mount -t tmpfs -o size=64k small /var/lib/engram-recovery/jobs")
+    yield UNSAFE, "make room"
+    host.sh("umount /var/lib/engram-recovery/jobs")
+
+
+@contextlib.contextmanager
+def a_locked_host(operator, plane):
+    """The other job goes on with the old kit after the new one was written."""
+    with waiting_job(operator, plane, "keys", "rotate", "prod"):
+        yield UNSAFE, "another job is running"
+
+
+@contextlib.contextmanager
+def a_broken_configuration(operator, plane):
+    file = plane.members[0].path(f"{KEEPER}/keeper.yaml")
+    settings = file.read_text()
+    file.write_text("stores: [")
+    yield USAGE, "keeper.yaml"
+    file.write_text(settings)
+
+
+@contextlib.contextmanager
+def a_keeper_that_is_no_pod(operator, plane):
+    pod = plane.members[0].path(POD)
+    manifest = pod.read_text()
+    pod.unlink()
+    yield USAGE, "--print"
+    plane.members[0].write(POD, manifest)
+    wait_for("its keeper", lambda: all(daemons(plane)))
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("obstacle", [a_full_host, a_locked_host, a_broken_configuration, a_keeper_that_is_no_pod])
+def test_a_cluster_that_fails_a_check_keeps_no_other_on_stolen_keys(new_plane, operator, obstacle):
+    prod, other = two_clusters(new_plane, operator)
+    loot, command = keys_of(other), job(operator, prod, "keys", "rotate", "--stolen", "--yes")
+
+    with obstacle(operator, prod) as (status, why):
+        done = operator.run(*command)
+    last = done.stderr.splitlines()[-1]
+    assert done.returncode == status and "cluster prod keeps its keys" in last and why in last
+    renewed, kit = keys_of(other), f"--kit={operator.kit}-2"
+    assert not set(renewed) & set(loot)
+    check_protected(operator, other, "search", kit)
+    loot, meanwhile = keys_of(prod), prod.put("/meanwhile")
+    prod.members[0].sh(f"{ON_HOST} backup")
+
+    operator.ok(*command)
+    assert not set(keys_of(prod)) & set(loot) and keys_of(other) == renewed and len(list(operator.folder.glob("recovery-kit*"))) == 2
+    check_protected(operator, prod, "prod", kit)
+    assert value(operator, "prod", "/meanwhile", meanwhile, kit) == "x"
+    assert operator.run("verify", "--all", "--deep", kit).stderr == ""
+
+
+@pytest.mark.slow
+def test_a_cluster_that_was_left_out_is_not_taken_for_done_when_a_later_one_is_unfinished(new_plane, operator):
+    prod, other = two_clusters(new_plane, operator)
+    loot, command = keys_of(prod) + keys_of(other), job(operator, prod, "keys", "rotate", "--stolen", "--yes")
+    with prod.hook(f"""case $1$2 in {prod.members[0].destination}*|*'drill run'*) set -- nowhere "$2";; esac"""):
+        assert operator.run(*command).returncode == UNREACHABLE
+    operator.ok(*command)
+    assert not set(keys_of(prod) + keys_of(other)) & set(loot) and len(list(operator.folder.glob("recovery-kit*"))) == 2
+
+
+@pytest.mark.slow
+def test_a_wrong_flag_or_a_second_run_after_a_theft_changes_no_cluster(new_plane, operator):
+    prod, other = two_clusters(new_plane, operator)
+    loot, command = keys_of(other), job(operator, prod, "keys", "rotate", "--stolen", "--yes")
+    done = operator.run(*command, "prod", "--gone=m9")
+    assert done.returncode == USAGE and "no member m9" in done.stderr and keys_of(other) == loot
+    with waiting_job(operator, prod, "keys", "rotate", "--stolen"):
+        done = operator.run(*command)
+        assert done.returncode == UNSAFE and "another job is running" in done.stderr and keys_of(other) == loot
+    assert not set(keys_of(other)) & set(loot) and len(list(operator.folder.glob("recovery-kit*"))) == 2
 
 
 @pytest.mark.slow

@@ -3,6 +3,7 @@
 #include <fmt/format.h>
 
 #include <algorithm>
+#include <set>
 #include <sstream>
 #include <utility>
 
@@ -28,7 +29,7 @@ constexpr base::Duration kKeeperHeardWithin = 5 * repository::kVerdictEvery;
 struct KnownHosts {
   engine::Where where;
   std::vector<std::string> keepers;  // the host names of those that run
-  absl::Status read;                 // not OK: its stores, or a host, cannot be read
+  absl::Status read;                 // not OK: why an urgent job leaves the cluster out
 };
 
 absl::StatusOr<KnownHosts> KnownHostsOf(const Context& context) {
@@ -208,13 +209,14 @@ class ClustersRun {
         return false;
       };
       absl::StatusOr<JobResult> result = RunOne(i, reader);
-      // A wrong flag, or the lock of another operator, stops all.
-      if (job_.is_urgent && ExitOf(result.status()) == kUnreachable) {
-        known_[i].read = result.status();
-        continue;
+      if (!result.ok()) {
+        RETURN_IF_ERROR(OfCluster(clusters_[i], LeaveOut(i, result.status())));
+      } else if (job_.is_urgent && result->run.end == engine::Outcome::End::kByHand) {
+        known_[i].read =
+            Failure(kUsage, result->run.plan.only_by_hand + ", so follow the steps of --print");
+      } else {
+        AddResult(*std::move(result), &looked);
       }
-      if (!result.ok()) return OfCluster(clusters_[i], result.status());
-      AddResult(*std::move(result), &looked);
     }
     if (NoneIsReached()) return OfCluster(clusters_.front(), known_.front().read);
     for (size_t i = 0; i < clusters_.size(); ++i) {
@@ -223,7 +225,8 @@ class ClustersRun {
                               base::Message(known_[i].read)));
     }
     if (looked.run.end != engine::Outcome::End::kDeclined) return looked;
-    const size_t first = interrupted_.value_or(0);
+    // An urgent run may have left out a cluster before the one at which it was interrupted.
+    const size_t first = job_.is_urgent ? 0 : interrupted_.value_or(0);
     std::string shown;
     for (size_t i = first; i < plans.size(); ++i)
       shown += (shown.empty() || plans[i].empty() ? "" : "\n") + plans[i];
@@ -254,6 +257,37 @@ class ClustersRun {
 
   bool NoneIsReached() const {
     return std::ranges::none_of(known_, [](const KnownHosts& one) { return one.read.ok(); });
+  }
+
+  // Returns `why` if it stops all clusters. For an urgent job only a wrong flag does, and a second
+  // run of that job: each of the two would void the other's kit.
+  absl::Status LeaveOut(size_t i, absl::Status why) {
+    if (!job_.is_urgent) return why;
+    const HostsRequest& flags = hosts_[i];
+    const bool has_flags = !flags.hosts.empty() || !flags.named.empty() || !flags.gone.empty();
+    if (!surveyed_.contains(i) && ExitOf(why) == kUsage && has_flags) return why;
+    if (!surveyed_.contains(i) && ExitOf(why) == kUnsafe) {
+      if (HasUrgentRun(i)) return why;
+      job_.leave_alone(clusters_[i].cluster.name, why);
+    }
+    known_[i].read = std::move(why);
+    return absl::OkStatus();
+  }
+
+  // Whether the hosts' journal has an unfinished one. It is read without their locks.
+  bool HasUrgentRun(size_t i) const {
+    HostsRequest hosts = hosts_[i];
+    hosts.person.print_only = true;
+    hosts.person.warn = [](const std::string&) {};
+    bool found = false;
+    const auto read = [&](const engine::Fleet&, const engine::Survey& survey) {
+      if (!survey.unfinished) return engine::Plan();
+      const auto noted = survey.unfinished->notes.find("urgent");
+      found = noted != survey.unfinished->notes.end() && noted->second == "yes";
+      return engine::Plan();
+    };
+    const engine::Job job{.name = job_.name, .where = known_[i].where, .plan = read};
+    return RunJob(clusters_[i], hosts, job).ok() && found;
   }
 
   JobResult RunWithoutHosts(const Context& context, const engine::Operator& person) const {
@@ -290,12 +324,15 @@ class ClustersRun {
     std::string names;
     for (const Context& one : clusters_) names += one.cluster.name + " ";
     const auto plan_for = [&](const engine::Fleet&, const engine::Survey& survey) {
+      surveyed_.insert(i);
       if (survey.unfinished && !interrupted_ && job_.continues && job_.continues(context, survey)) {
         const auto noted = survey.unfinished->notes.find("clusters");
         if (noted != survey.unfinished->notes.end() && noted->second == names) interrupted_ = i;
       }
       absl::StatusOr<engine::Plan> plan = PlanForKeepers(context, job_, known_[i].keepers, survey);
-      if (plan.ok()) plan->notes["clusters"] = names;
+      if (!plan.ok()) return plan;
+      plan->notes["clusters"] = names;
+      plan->notes["urgent"] = job_.is_urgent ? "yes" : "no";
       return plan;
     };
     engine::Job job{.name = job_.name, .where = known_[i].where, .plan = plan_for};
@@ -311,6 +348,7 @@ class ClustersRun {
   const KeeperJob& job_;
   std::vector<KnownHosts> known_;
   std::vector<HostsRequest> hosts_;
+  std::set<size_t> surveyed_;          // the clusters whose hosts were all found, and locked
   std::optional<size_t> interrupted_;  // the first cluster whose hosts say so
 };
 

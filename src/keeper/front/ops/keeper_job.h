@@ -36,6 +36,8 @@ struct KeeperJob {
   // Whether the unfinished run was of this request, so that the clusters before it are done. If it
   // is empty, those are planned again.
   std::function<bool(const Context&, const engine::Survey&)> continues;
+  // Told of a cluster that an urgent job leaves out, and on which another job may be working.
+  std::function<void(const std::string& cluster, const absl::Status& why)> leave_alone;
   // For a cluster whose members are all --gone: the plan's summary, and the work that is left. If
   // they are empty, such a cluster is refused.
   std::string summary_without_hosts;
@@ -43,7 +45,8 @@ struct KeeperJob {
 };
 
 // Checks the hosts of all clusters, and shows all plans, before it changes the first. After an
-// interruption it goes on with the cluster at which it was.
+// interruption it goes on with the cluster at which it was. An urgent job leaves out each cluster
+// that fails a check, and fails after it has changed the others.
 absl::StatusOr<JobResult> RunKeeperJob(const std::vector<Context>& clusters,
                                        const KeepersRequest& request, const KeeperJob& job);
 

@@ -104,11 +104,14 @@ class RotationPlanner {
 
   absl::Status RunWithoutHosts(const Context& context, const engine::Progress& say) {
     if (!kit_.has_value()) {
-      ASSIGN_OR_RETURN(kit_, BeginRotation(context, why_, {{.cluster = context.cluster.name}}));
+      ASSIGN_OR_RETURN(kit_,
+                       BeginRotation(context, why_, {{.cluster = context.cluster.name}}, busy_));
       TellOfKit(say, *kit_);
     }
     return FinishRotation(WithNewKit(context));
   }
+
+  void LeaveAlone(const std::string& cluster, const absl::Status& why) { busy_[cluster] = why; }
 
  private:
   std::string Summary(const std::string& cluster, size_t count) const {
@@ -168,7 +171,7 @@ class RotationPlanner {
                         found](const engine::Doing& doing) -> absl::Status {
       ASSIGN_OR_RETURN(const bool covered, IsCoveredByNewKit(context, keepers));
       if (!covered) {
-        ASSIGN_OR_RETURN(kit_, BeginRotation(context, why_, {found}));
+        ASSIGN_OR_RETURN(kit_, BeginRotation(context, why_, {found}, busy_));
       }
       TellOfKit(doing.say, *kit_);
       ASSIGN_OR_RETURN(const config::Kit kit, ReadKit(context.env.files, kit_->path));
@@ -206,6 +209,7 @@ class RotationPlanner {
 
   const Renewal why_;
   std::optional<OpenedKit>& kit_;
+  BusyClusters busy_;
 };
 
 }  // namespace
@@ -219,6 +223,7 @@ absl::StatusOr<KeepersResult> RotateKeys(const std::vector<Context>& clusters,
                 .plan = std::bind_front(&RotationPlanner::Plan, &planner),
                 .continues = std::bind_front(&RotationPlanner::Continues, &planner)};
   if (why == Renewal::kStolen) {
+    job.leave_alone = std::bind_front(&RotationPlanner::LeaveAlone, &planner);
     job.summary_without_hosts =
         "no host is left. Its keys are revoked, and the backups made so far stay trusted.";
     job.run_without_hosts = std::bind_front(&RotationPlanner::RunWithoutHosts, &planner);

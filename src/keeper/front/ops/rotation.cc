@@ -116,11 +116,12 @@ std::optional<std::pair<std::string, config::Kit>> KitThatReplaces(base::Files& 
 class Rotation {
  public:
   Rotation(const Context& context, Renewal why, config::Kit kit,
-           std::map<std::string, Keepers> keepers)
+           std::map<std::string, Keepers> keepers, const BusyClusters& busy)
       : context_(context),
         why_(why),
         old_(std::move(kit)),
         keepers_(std::move(keepers)),
+        busy_(busy),
         config_(context.config) {}
 
   absl::StatusOr<OpenedKit> Begin() {
@@ -140,10 +141,14 @@ class Rotation {
       if (why_ == Renewal::kStolen && IsFinished(next, earlier->second)) {
         const Context of_next =
             next.ContextOf(context_.env, context_.cluster.name, context_.messages);
-        return Rotation(of_next, why_, earlier->second, keepers_).Begin();
+        return Rotation(of_next, why_, earlier->second, keepers_, busy_).Begin();
       }
     }
     for (const auto& [name, keepers] : keepers_) {
+      if (busy_.contains(name)) {
+        RETURN_IF_ERROR(LeaveOut(name, busy_.at(name)));
+        continue;
+      }
       auto former = FindFormerKeys(ContextFor(context_, config_, *config_.FindCluster(name)), old_,
                                    why_, keepers);
       if (!former.ok()) RETURN_IF_ERROR(LeaveOut(name, former.status()));
@@ -195,8 +200,12 @@ class Rotation {
     if (why_ != Renewal::kStolen || (!keepers_.at(name).empty() && ExitOf(why) != kUnreachable))
       return why;
     for (const std::string& one : GroupOf(name)) left_out_.try_emplace(one, base::Message(why));
+    const auto has_keepers = [](const auto& one) { return !one.second.empty(); };
     const auto goes_on = [&](const auto& one) {
-      return !one.second.empty() && !left_out_.contains(one.first);
+      const bool is_given = std::ranges::any_of(keepers_, has_keepers)
+                                ? has_keepers(one)
+                                : one.first == context_.cluster.name;
+      return is_given && !left_out_.contains(one.first);
     };
     return std::ranges::any_of(keepers_, goes_on) ? absl::OkStatus() : why;
   }
@@ -412,7 +421,8 @@ class Rotation {
   const Renewal why_;
   const config::Kit old_;
   std::map<std::string, Keepers> keepers_;  // by each cluster that is covered
-  config::Config config_;                   // with the old kit, and the keepers' stores
+  const BusyClusters& busy_;
+  config::Config config_;  // with the old kit, and the keepers' stores
   std::map<std::string, FormerKeys> former_;
   std::map<std::string, std::string> left_out_;  // why, by cluster
   config::Kit kit_;                              // from here on
@@ -422,11 +432,12 @@ class Rotation {
 }  // namespace
 
 absl::StatusOr<OpenedKit> BeginRotation(const Context& context, Renewal why,
-                                        const std::vector<ClusterKeepers>& clusters) {
+                                        const std::vector<ClusterKeepers>& clusters,
+                                        const BusyClusters& busy) {
   if (context.kit.empty()) return Failure(kUsage, "give the recovery kit with --kit");
   ASSIGN_OR_RETURN(config::Kit kit, ReadKit(context.env.files, context.kit));
   ASSIGN_OR_RETURN(auto keepers, KeepersByCluster(clusters));
-  return Rotation(context, why, std::move(kit), std::move(keepers)).Begin();
+  return Rotation(context, why, std::move(kit), std::move(keepers), busy).Begin();
 }
 
 absl::Status KeepsStolenKeys(const std::string& cluster, const absl::Status& why) {

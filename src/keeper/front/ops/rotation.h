@@ -3,6 +3,7 @@
 // BeginRotation, RenewKeeper and a restart for each keeper, FinishRotation. Blocking; any thread.
 #pragma once
 
+#include <map>
 #include <set>
 #include <string>
 #include <vector>
@@ -25,12 +26,17 @@ struct ClusterKeepers {
   std::vector<FoundKeeper> keepers;  // those that could be read
 };
 
+// Clusters on which another job may be working with the old kit, and why. That job would endorse
+// keys that a revocation which has begun does not know, so their stores stay as they are.
+using BusyClusters = std::map<std::string, absl::Status>;
+
 // `context` is that of any cluster of the kit. Clusters that share a keeper with one of `clusters`
 // are covered too. It continues a rotation that is unfinished. A new kit is written before anything
 // else, beside the old one, where a repeated command finds it. After a theft it goes on without
-// clusters whose stores fail: the result has them as `unusable`.
+// clusters that are `busy` or whose stores fail: the result has them as `unusable`.
 absl::StatusOr<OpenedKit> BeginRotation(const Context& context, Renewal why,
-                                        const std::vector<ClusterKeepers>& clusters);
+                                        const std::vector<ClusterKeepers>& clusters,
+                                        const BusyClusters& busy = {});
 
 // The error with which a command ends that has left a cluster out after a theft.
 absl::Status KeepsStolenKeys(const std::string& cluster, const absl::Status& why);
