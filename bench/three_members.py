@@ -199,6 +199,15 @@ def measure_failover(tools: object, cluster: Cluster, n: Scale, wanted: set[str]
     return numbers
 
 
+def measure_frozen(tools: object, cluster: Cluster, n: Scale, wanted: set[str]) -> Numbers:
+    leader, followers = cluster.by_role()
+    with cluster.under("failover", followers[:1], rate=200) as numbers:
+        time.sleep(1)
+        leader.process.send_signal(signal.SIGSTOP)
+        time.sleep(4)
+    return numbers
+
+
 def measure_handover(tools: object, cluster: Cluster, n: Scale, wanted: set[str]) -> Numbers:
     leader, followers = cluster.by_role()
     with cluster.under_kube(followers, rate=0) as stopped:

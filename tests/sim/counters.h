@@ -57,6 +57,8 @@ namespace sim {
   X(kReplacedStreams, "streams replaced before they close") \
   X(kBrokenConnections, "broken connections") \
   X(kLeaders, "elected leaders") \
+  X(kSilentLeaders, "silent leaders that a member gave up") \
+  X(kFrozenLeaders, "frozen leaders replaced in time") \
   X(kTransfers, "leadership transfers") \
   X(kSlowLeaders, "leaders that stayed with a slow disk") \
   X(kHungDiskTransfers, "transfers because of a hung disk") \

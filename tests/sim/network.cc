@@ -86,7 +86,7 @@ void Network::Deliver(Machine& from, Machine& to, raft::Message message) {
   receiver.OnHeardFrom(from.id());
   if (message.type == raft::MessageType::kProp) receiver.OnForwarded(message);
   // Only the reader of a stream runs rounds, and a snapshot comes on none.
-  if (world_.OneIn(2) || message.type == raft::MessageType::kSnap)
+  if (world_.OneIn(2) || message.type == raft::MessageType::kSnap || receiver.paused())
     return receiver.host().OnMessage(std::move(message));
   const bool is_append = message.type == raft::MessageType::kApp;
   if (receiver.host().OnMessageQuietly(std::move(message))) receiver.RunInline(is_append);

@@ -188,6 +188,12 @@ void Process::OnSoftState(uint64_t leader, raft::Role role, uint64_t term) {
     cluster_.oracle().OnLeader(term, leader);
 }
 
+void Process::OnEarlyElection(member::LeaderFailure failure) {
+  if (killed_ || failure != member::LeaderFailure::kSilent) return;
+  world_.Note(Count::kSilentLeaders);
+  world_.Trace("{}: gives up a silent leader", machine_.name());
+}
+
 // A received snapshot replaces the log without an append.
 raft::Index Process::SyncedIndex() const {
   return std::max(wal_synced_, member_->status().snapshot_index.load());
@@ -267,6 +273,13 @@ std::optional<Duration> Process::ActiveSince(raft::NodeId id) const {
   const Machine* other = cluster_.Find(id);
   if (other == nullptr || !peers_.contains(id)) return std::nullopt;
   return streams_.ActiveSince(*other);
+}
+
+// Messages arrive whole, so no bytes come between them. The round trip is that before any fault.
+std::vector<peer::PeerFacts> Process::Peers() const {
+  std::vector<peer::PeerFacts> facts;
+  for (const raft::NodeId id : peers_) facts.push_back({.id = id, .round_trip = milliseconds(2)});
+  return facts;
 }
 
 void Process::StartCall(peer::Call call) {

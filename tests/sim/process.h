@@ -97,6 +97,7 @@ class Process final : public member::MemberObserver, public peer::Transport {
   void OnFatal(const absl::Status& status) override { fatal_ = status; }
   void OnRemoved() override { removed_ = true; }
   void OnSoftState(uint64_t leader, raft::Role role, uint64_t term) override;
+  void OnEarlyElection(member::LeaderFailure failure) override;
   void OnFsync(Duration) override;
   void OnSyncPaced() override { world_.Note(Count::kPacedSyncs); }
   void OnCommit(const Commit&) override;
@@ -112,6 +113,7 @@ class Process final : public member::MemberObserver, public peer::Transport {
   void AddPeer(raft::NodeId id, const std::vector<std::string>&) override { peers_.insert(id); }
   void RemovePeer(raft::NodeId id) override { peers_.erase(id); }
   std::optional<Duration> ActiveSince(raft::NodeId id) const override;
+  std::vector<peer::PeerFacts> Peers() const override;
   void StartCall(peer::Call call) override;
   absl::StatusOr<peer::Answer> Ask(const std::string& url, const peer::Question& question,
                                    Duration timeout) override;

@@ -61,6 +61,8 @@ void Scenario::Run(bool autopilot) {
     RunSlowDisks();
   } else if (seed_ % 40 == 6 || seed_ % 40 == 27) {
     RunRefusingLeaders();
+  } else if (seed_ % 40 == 14 || seed_ % 40 == 23) {
+    RunFrozenLeader();
   } else {
     if (seed_ % 12 == 1 || seed_ % 24 == 4) RunHistory();
     RunFaults();
@@ -237,6 +239,51 @@ void Scenario::RunRefusingLeaders() {
     }
     world_.RunFor(seconds(4));
   }
+  faulty_ = false;
+}
+
+// The only faults are pauses, or a leader that is cut off while its clients renew their locks. A
+// short pause, and one that all members share, cause no election. A long one causes it early.
+void Scenario::RunFrozenLeader() {
+  cluster_.options().pre_vote = true;
+  Repeat(&faulty_, milliseconds(200), [this] { clients_->HoldLocks(); });
+  if (!AwaitAllReady()) return;
+  world_.RunFor(seconds(1));
+  Machine* const leader = cluster_.Leader();
+  if (leader == nullptr) return world_.Fail("the first leader is deposed without a fault");
+  const raft::Term term = cluster_.oracle().term();
+  Machine& follower = *cluster_.machines()[(leader->number() + 1) % cluster_.founders()];
+
+  for (int round = 0; round < 5; ++round) {
+    leader->process()->Pause(world_.Between({}, milliseconds(140)));
+    clients_->Read(follower);
+    world_.RunFor(milliseconds(500));
+
+    const Duration lead = world_.Between({}, milliseconds(140));
+    const Duration shared = world_.Between(milliseconds(100), milliseconds(450));
+    leader->process()->Pause(lead + shared);
+    clients_->Read(follower);
+    world_.RunFor(lead);
+    for (const auto& machine : cluster_.machines()) machine->process()->Pause(shared);
+    world_.RunFor(seconds(1));
+  }
+  if (cluster_.oracle().term() != term) return world_.Fail("a short pause causes an election");
+
+  if (world_.OneIn(2)) {
+    leader->process()->Pause(seconds(3));
+  } else {
+    for (const auto& other : cluster_.machines()) {
+      cluster_.network().Cut(*leader, *other, seconds(3));
+      cluster_.network().Cut(*other, *leader, seconds(3));
+    }
+  }
+  clients_->Read(follower);
+  // The vote may be split, if a thread waits long for a processor.
+  const auto is_given_up = [&] { return follower.process()->member().leader() != leader->id(); };
+  if (!world_.RunUntil(is_given_up, milliseconds(450))) return world_.Fail("a frozen leader stays");
+  if (world_.RunUntil([&] { return cluster_.oracle().term() > term; }, milliseconds(200)))
+    world_.Note(Count::kFrozenLeaders);
+  world_.RunFor(seconds(4));
   faulty_ = false;
 }
 

@@ -41,6 +41,7 @@ class Scenario {
   void RunHungLeader();
   void RunSlowDisks();
   void RunRefusingLeaders();
+  void RunFrozenLeader();
   bool AwaitAllReady();
   void Finish();
   bool Settle();

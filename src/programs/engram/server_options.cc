@@ -54,6 +54,8 @@ member::MemberOptions MemberOptionsOf(const Config& config, const Retention& ret
   o.same_urls = [&matcher](const auto& a, const auto& b) { return matcher.SameUrls(a, b); };
   o.tick = config.tick();
   o.skip_quiet_heartbeats = !config.IsGiven("heartbeat-interval");
+  o.probes_silent_leader =
+      !config.IsGiven("heartbeat-interval") && !config.IsGiven("election-timeout");
   o.election_ticks = static_cast<int>(config.election_ms / config.heartbeat_ms);
   o.pre_vote = config.pre_vote;
   o.downgrade_check_time = config.downgrade_check_time;

@@ -99,6 +99,8 @@ struct ServerMetrics::Impl {
                                       "Time to write and sync a .snap file.", short_buckets);
   Histogram& snap_save = m.Histogram("etcd_debugging_snap_save_total_duration_seconds",
                                      "Time to save a .snap file.", short_buckets);
+  Counter& refusing_leaders = EarlyElections("refused");
+  Counter& silent_leaders = EarlyElections("silent");
   Counter& slow_apply;
   Histogram& wal_fsync;
   prometheus::Counter& paced_syncs;
@@ -236,6 +238,12 @@ struct ServerMetrics::Impl {
           .Set(feature.first ? 1 : 0);
     }
     MakeRuntimeNames();
+  }
+
+  Counter& EarlyElections(const char* cause) {
+    return m.Counter("engram_early_elections_total",
+                     "Leaders that this member gave up before the election timeout.",
+                     {{"cause", cause}});
   }
 
   // Dashboards and etcd's own suite ask for the names of the Go runtime; here they carry what comes
@@ -641,6 +649,11 @@ void ServerMetrics::OnSoftState(uint64_t leader, raft::Role role, uint64_t term)
                fmt::format("raft.node: {} elected leader {} at term {}", self,
                            base::IdToHex(leader), term));
   }
+}
+
+void ServerMetrics::OnEarlyElection(member::LeaderFailure failure) {
+  const bool silent = failure == member::LeaderFailure::kSilent;
+  (silent ? impl_->silent_leaders : impl_->refusing_leaders).Increment();
 }
 
 void ServerMetrics::OnSyncPaced() { impl_->paced_syncs.Increment(); }

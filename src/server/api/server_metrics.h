@@ -53,6 +53,7 @@ class ServerMetrics final : public member::MemberObserver {
   void OnMembership(const std::string& what, const cluster::Member& member) override;
   void OnCompactionFinished(int64_t revision, base::Duration took) override;
   void OnSoftState(uint64_t leader, raft::Role role, uint64_t term) override;
+  void OnEarlyElection(member::LeaderFailure failure) override;
   void OnFsync(base::Duration took) override;
   void OnSyncPaced() override;
   void OnSnapshotSaved(uint64_t index) override;

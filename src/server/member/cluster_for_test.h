@@ -31,6 +31,7 @@ class WireTransport final : public peer::Transport {
   std::optional<base::Duration> ActiveSince(raft::NodeId) const override {
     return base::Duration::zero();
   }
+  std::vector<peer::PeerFacts> Peers() const override;
 
  private:
   Network& network_;
@@ -108,12 +109,23 @@ class Network {
         {.type = raft::MessageType::kSnap, .to = to.id(), .from = from.id(), .term = from.term()});
   }
 
-  // Of all calls, only that for the members is served.
+  std::vector<peer::PeerFacts> Peers() const {
+    std::vector<peer::PeerFacts> peers;
+    for (const auto& [id, host] : hosts_)
+      peers.push_back({.id = id, .received_bytes = received_bytes, .round_trip = round_trip});
+    return peers;
+  }
+
+  // Of all calls, only probes and that for the members are served.
   absl::StatusOr<peer::Answer> Ask(raft::NodeId from, const std::string& url,
                                    const peer::Question& question) {
     const auto it = members_by_url.find(url);
     Member* const to = it == members_by_url.end() ? nullptr : it->second->get();
-    if (to == nullptr || question.path != "/members" || HostFor(from, to->id()) == nullptr)
+    const bool is_probe = question.path == "/raft/probing";
+    if (is_probe) ++probes;
+    const bool is_served =
+        is_probe ? to != nullptr && !held_.contains(to->id()) : question.path == "/members";
+    if (to == nullptr || !is_served || HostFor(from, to->id()) == nullptr)
       return absl::UnavailableError("connection refused");
     return peer::Answer{.status = 200,
                         .cluster_id = fmt::format("{:x}", to->cluster_id()),
@@ -131,6 +143,10 @@ class Network {
   }
 
   std::map<std::string, const std::unique_ptr<Member>*> members_by_url;
+  // What each transport says of each peer. Without a round trip nobody probes a leader.
+  std::optional<base::Duration> round_trip;
+  uint64_t received_bytes = 0;
+  uint64_t probes = 0;
   uint64_t renewal_requests = 0;
   uint64_t snapshots_begun = 0;
   uint64_t snapshots_sent = 0;
@@ -223,6 +239,7 @@ inline void WireTransport::Close() {
   network_.Detach(id_);
   network_.DropRenewals(id_);
 }
+inline std::vector<peer::PeerFacts> WireTransport::Peers() const { return network_.Peers(); }
 inline void WireTransport::StartCall(peer::Call call) {
   if (call.request.path == "/leases") return network_.StartRenewal(id_, std::move(call));
   Transport::StartCall(std::move(call));

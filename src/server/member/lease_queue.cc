@@ -66,7 +66,7 @@ void LeaseQueue::Send() {
   }
   std::vector<Query> repeats;
   while (leader.id != 0 && !order_.empty() && requests_.size() < requests_max) {
-    Request request;
+    Request request{.queries = {}, .sent = now};
     std::vector<Query> queries;
     for (; !order_.empty() && queries.size() < batch_size_; order_.pop_front()) {
       if (in_flight.contains(order_.front().id)) {
@@ -90,6 +90,7 @@ void LeaseQueue::Send() {
     });
   }
   order_.insert(order_.begin(), repeats.begin(), repeats.end());
+  oldest_request_ = requests_.empty() ? base::Duration::max() : requests_.begin()->second.sent;
 
   if ((!order_.empty() || !requests_.empty()) && !std::exchange(tick_scheduled_, true))
     parts_.executor.PostAt(now + kLeaseQueueTick, [this] { Tick(); });

@@ -63,6 +63,8 @@ class LeaseQueue {
   void Add(Query query, base::Duration deadline, CancelFlag cancelled, ResultCallback<Lease> done);
   // Ends every call with "server stopped". Once the executor has stopped.
   void FailAll();
+  // When the oldest request in flight was sent; Duration::max() if there is none.
+  base::Duration oldest_request() const { return oldest_request_; }
 
  private:
   struct Waiter {
@@ -73,6 +75,7 @@ class LeaseQueue {
   using Waiters = std::vector<std::unique_ptr<Waiter>>;
   struct Request {
     std::vector<std::pair<Query, Waiters>> queries;
+    base::Duration sent{};
     bool failed = false;  // it keeps its place until the next tick, which paces the retries
   };
 
@@ -90,6 +93,7 @@ class LeaseQueue {
   std::map<Query, Waiters> unsent_;
   std::deque<Query> order_;               // the keys of unsent_, the next one first
   std::map<uint64_t, Request> requests_;  // by number
+  std::atomic<base::Duration> oldest_request_{base::Duration::max()};
   uint64_t requests_sent_ = 0;
   Leader leader_;
   size_t batch_size_ = 1;

@@ -78,6 +78,10 @@ void LeaseService::TimeToLive(int64_t id, bool keys, CancelFlag cancelled,
                  });
 }
 
+base::Duration LeaseService::OldestCall() const {
+  return std::min(renewals_.oldest_request(), ttl_queries_.oldest_request());
+}
+
 void LeaseService::FailAll() {
   renewals_.FailAll();
   ttl_queries_.FailAll();

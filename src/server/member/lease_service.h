@@ -49,6 +49,8 @@ class LeaseService {
                     ResultCallback<std::vector<absl::StatusOr<int64_t>>> done);
   void TimeToLiveHere(int64_t id, bool keys, ResultCallback<std::optional<LeaseTtl>> done);
 
+  // When the oldest request to the leader was sent that has no response; Duration::max() if none.
+  base::Duration OldestCall() const;
   // Ends the calls that wait for the leader. Once `retries` has stopped.
   void FailAll();
 

@@ -237,6 +237,7 @@ void Member::ConnectLoops(std::unique_ptr<raft::RawNode> node) {
 
 void Member::ConnectServices() {
   peer_set_ = std::make_unique<PeerSet>(id_, state_->membership(), transport_, status_);
+  const auto oldest_call = [this] { return std::min(raft_->OldestCall(), leases_->OldestCall()); };
   controllers_ = std::make_unique<Controllers>(ControllerContext{.options = options_,
                                                                  .id = id_,
                                                                  .cluster_id = cluster_id_,
@@ -247,7 +248,9 @@ void Member::ConnectServices() {
                                                                  .raft = *inbox_,
                                                                  .snapshotter = *snapshotter_,
                                                                  .transport = transport_,
-                                                                 .peers = peer_client_},
+                                                                 .peers = peer_client_,
+                                                                 .observer = observer_,
+                                                                 .oldest_call = oldest_call},
                                                [this] { OnMembershipChange(); });
   leases_ = std::make_unique<LeaseService>(LeaseService::Parts{.options = options_,
                                                                .id = id_,
@@ -421,10 +424,7 @@ void Member::OnUnreachable(raft::NodeId id) {
 }
 
 void Member::OnPeerDown(raft::NodeId id) {
-  inbox_->Post([this, id] {
-    controllers_->lease_expiry.OnPeerDown(id);
-    controllers_->failure_detector.OnPeerDown(id);
-  });
+  inbox_->Post([this, id] { controllers_->failure_detector.OnPeerDown(id); });
 }
 
 void Member::OnSnapshotSent(raft::NodeId id, bool ok) {

@@ -15,6 +15,8 @@
 
 namespace member {
 
+enum class LeaderFailure : uint8_t { kRefuses, kSilent };
+
 class MemberObserver : public ApplyObserver, public mvcc::BackendObserver {
  public:
   void OnApplied(std::string_view, base::Duration, bool) override {}
@@ -23,6 +25,8 @@ class MemberObserver : public ApplyObserver, public mvcc::BackendObserver {
   void OnMembership(const std::string&, const cluster::Member&) override {}
   void OnCompactionFinished(int64_t, base::Duration) override {}
   virtual void OnSoftState(uint64_t /*leader*/, raft::Role, uint64_t /*term*/) {}
+  // This member has given its leader up before the election timeout.
+  virtual void OnEarlyElection(LeaderFailure) {}
   // How long a WAL write took, its sync included.
   virtual void OnFsync(base::Duration) {}
   // A WAL write waits for the SyncPacer.

@@ -43,6 +43,7 @@ struct MemberOptions {
   base::Duration tick = std::chrono::milliseconds(100);
   int election_ticks = 10;
   bool skip_quiet_heartbeats = true;  // see raft::Config
+  bool probes_silent_leader = true;   // see LeaderProbe
   bool pre_vote = true;
   bool initial_election_tick_advance = true;
   uint64_t snapshot_count = 10000;

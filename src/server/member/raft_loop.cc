@@ -81,6 +81,10 @@ void RaftLoop::FailAll(const absl::Status& status) {
   reads_.FailAfter(0, status);
 }
 
+base::Duration RaftLoop::OldestCall() const {
+  return std::min(parts_.waiters.OldestProposal(), reads_.oldest());
+}
+
 void RaftLoop::TakeProposals() {
   parts_.inbox.TakeProposals(&taken_);
   for (ProposalPtr& proposal : taken_) router_.Add(std::move(proposal));
@@ -113,7 +117,9 @@ void RaftLoop::Read(StatusCallback done, ReadKind kind) {
 }
 
 void RaftLoop::Step(raft::Message message, base::Duration arrived) {
-  if (failed() || (parts_.writer.full() && MayAddToWrites(message))) return;
+  if (failed()) return;
+  listener_->OnMessage(message, arrived);
+  if (parts_.writer.full() && MayAddToWrites(message)) return;
   ScheduleRound();
   switch (message.type) {
     case raft::MessageType::kProp:

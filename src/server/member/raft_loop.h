@@ -36,6 +36,8 @@ class RaftListener {
   // After raft's own tick.
   virtual void OnTick(base::Duration now) = 0;
   virtual void OnSoftState(const raft::SoftState& state) = 0;
+  // Of a peer, before raft steps it.
+  virtual void OnMessage(const raft::Message& message, base::Duration arrived) = 0;
   // A configuration change was applied, and raft knows it.
   virtual void OnConfChange() = 0;
   // Whether the quorum of the present members survives `change`.
@@ -86,6 +88,8 @@ class RaftLoop {
   void OnConfChangeApplied(const AppliedConfChange& applied);
   // The peers say that this member is no longer part of the cluster.
   void OnSelfRemoved() { router_.OnSelfRemoved(); }
+  // When the oldest unfinished proposal or unconfirmed read began; Duration::max() if none.
+  base::Duration OldestCall() const;
 
   // Whoever changes the node calls ScheduleRound.
   raft::RawNode& node() { return *node_; }

@@ -35,6 +35,10 @@ class ReadIndexQueue {
   void FailAfter(raft::Index index, const absl::Status& status);
   // Ends all of ReadKind::kAsLeader.
   void FailLeaderReads();
+  // When the oldest read came that is not confirmed; Duration::max() if there is none.
+  base::Duration oldest() const {
+    return reads_.empty() ? base::Duration::max() : reads_.front().since;
+  }
   // A quorum has followed this member at some time after this, and it has led ever since.
   std::optional<base::Duration> followed_after() const { return followed_after_; }
 

@@ -48,6 +48,13 @@ size_t Waiters::proposals() const {
   return proposals_.size();
 }
 
+base::Duration Waiters::OldestProposal() const {
+  base::Duration oldest = base::Duration::max();
+  const std::lock_guard lock(mutex_);
+  for (const auto& [id, proposal] : proposals_) oldest = std::min(oldest, proposal->started);
+  return oldest;
+}
+
 void Waiters::WhenApplied(uint64_t index, base::Duration deadline, ReadKind kind,
                           StatusCallback done) {
   {

@@ -54,6 +54,8 @@ class Waiters {
   // Ordered by request id.
   std::vector<ProposalPtr> TakeIf(absl::FunctionRef<bool(const Proposal&)> matches);
   size_t proposals() const;
+  // Its start; Duration::max() if there is none.
+  base::Duration OldestProposal() const;
 
   // Calls `done` at once if `index` is applied, and keeps it otherwise.
   void WhenApplied(uint64_t index, base::Duration deadline, ReadKind kind, StatusCallback done);

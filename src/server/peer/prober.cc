@@ -1,7 +1,9 @@
 #include "peer/prober.h"
 
+#include <algorithm>
 #include <chrono>
 #include <string>
+#include <utility>
 
 #include "base/bytes.h"
 #include "base/log.h"
@@ -12,7 +14,8 @@ namespace {
 
 // Less than the 5 s after which a member closes an idle connection.
 constexpr base::Duration kProbeInterval = std::chrono::seconds(4);
-constexpr base::Duration kFirstProbeDelay = std::chrono::seconds(1);
+// Until two probes were sent: a frozen leader is found only once its round trip is known.
+constexpr base::Duration kFirstProbesInterval = std::chrono::milliseconds(200);
 constexpr size_t kProbeResponseBytesMax = 4 << 10;
 
 }  // namespace
@@ -28,9 +31,16 @@ Prober::~Prober() {
   thread_.join();
 }
 
+std::optional<base::Duration> Prober::round_trip() const {
+  const base::Duration measured = round_trip_;
+  if (measured == base::Duration::max()) return std::nullopt;
+  return measured;
+}
+
 void Prober::ThreadMain() {
   std::string connected_to;
-  for (base::Duration wait = kFirstProbeDelay; !interrupt_.WaitFor(wait); wait = kProbeInterval) {
+  base::Duration previous = base::Duration::max();
+  for (uint64_t sent = 0; !interrupt_.WaitFor(sent < 2 ? kFirstProbesInterval : kProbeInterval);) {
     // A member that is down is reported by its streams.
     const auto url = urls_.Pick();
     if (!url || !activity_.since()) continue;
@@ -38,7 +48,9 @@ void Prober::ThreadMain() {
     connected_to = url->Text();
 
     const absl::StatusOr<base::Duration> took = Probe(*url);
+    ++sent;
     if (took.ok()) {
+      round_trip_ = std::min(*took, std::exchange(previous, *took));
       link_.options.metrics.OnRoundTrip(remote_, *took);
       continue;
     }

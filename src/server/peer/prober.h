@@ -1,9 +1,10 @@
 // Measures the round trip to one member: a thread that requests /raft/probing every few seconds on
-// a connection that it keeps. Only the metric depends on it. Owned by its RemoteMember; Interrupt()
-// from any thread.
+// a connection that it keeps. Owned by its RemoteMember; its methods may be called from any thread.
 #pragma once
 
+#include <atomic>
 #include <memory>
+#include <optional>
 #include <thread>
 
 #include "net/http_client.h"
@@ -18,6 +19,8 @@ class Prober {
   // Waits for the thread.
   ~Prober();
   void Interrupt() { interrupt_.Set(); }
+  // The shorter of the last two, since one may have met a stall.
+  std::optional<base::Duration> round_trip() const;
 
  private:
   void ThreadMain();
@@ -30,6 +33,7 @@ class Prober {
   const Activity& activity_;
   net::Interrupt interrupt_;
   std::unique_ptr<net::HttpClient> client_;  // the thread's
+  std::atomic<base::Duration> round_trip_{base::Duration::max()};
   std::thread thread_;
 };
 

@@ -40,7 +40,8 @@ class RemoteMember {
     return {.id = id_,
             .active = activity_->since().has_value(),
             .sent_bytes = activity_->sent_bytes(),
-            .received_bytes = activity_->received_bytes()};
+            .received_bytes = activity_->received_bytes(),
+            .round_trip = prober_ == nullptr ? std::nullopt : prober_->round_trip()};
   }
   void CountReceived(uint64_t bytes) { activity_->CountReceived(bytes); }
   bool pipeline_only() const { return incoming_[0] == nullptr; }

@@ -110,12 +110,13 @@ struct Call {
   absl::AnyInvocable<void(absl::StatusOr<Answer>)> done;
 };
 
-// What is known of the way to a member; for metrics.
+// What is known of the way to a member.
 struct PeerFacts {
   raft::NodeId id = raft::kNoNode;
   bool active = false;
   uint64_t sent_bytes = 0;  // raft messages and databases, without HTTP's framing
   uint64_t received_bytes = 0;
+  std::optional<base::Duration> round_trip = {};  // once it was measured
 };
 
 class Transport {

@@ -268,6 +268,38 @@ def test_followers_notice_a_crashed_leader_by_its_closed_port(cluster):
     assert any(node.says("starting an election early") for node in followers)
 
 
+def freeze_leader(cluster):
+    """Returns the old leader and the others, once these have elected another one under a write."""
+    leader, followers = cluster.leader(), cluster.followers()
+    wait_for("round trips", lambda: all(metric(node, "etcd_network_peer_round_trip_time_seconds_count") >= 4 for node in followers))
+    old = leader.status()["header"]["member_id"]
+    leader.pause()
+    with contextlib.closing(begin_call(followers[0], "/v3/kv/put", {"key": b64("k")})):
+        wait_for("another leader", lambda: all(node.status().get("leader", old) != old for node in followers))
+    return leader, followers
+
+
+def test_followers_replace_a_frozen_leader_early(cluster):
+    cluster.start_new(3)
+
+    def replaced_early():
+        # Followers that stall themselves, as on an overloaded machine, must leave it to the timeout.
+        leader, followers = freeze_leader(cluster)
+        leader.resume()
+        wait_for("a write through the old leader", lambda: leader.try_put("k", "v"))
+        return [node for node in followers if node.says("the leader is silent towards a quorum; starting an election early")]
+
+    for node in wait_for("an early election", replaced_early):
+        assert metric(node, 'engram_early_elections_total{cause="silent"') >= 1
+    cluster.check_equal()
+
+
+@pytest.mark.parametrize("flag", ["--election-timeout=1000", "--heartbeat-interval=100"])
+def test_timers_that_were_set_decide_about_a_frozen_leader(flag, cluster):
+    _, followers = freeze_leader(cluster.start_new(3, args=[flag]))
+    assert not any(metric(node, "engram_early_elections_total") for node in followers)
+
+
 def test_a_leader_stays_while_only_the_proxy_in_front_of_it_is_down(new_cluster):
     cluster = new_cluster(proxied=True).start_new(3, args=STEADY)
     leader, followers = cluster.leader(), cluster.followers()

@@ -4,6 +4,7 @@
 #pragma once
 
 #include <cstdint>
+#include <functional>
 #include <utility>
 
 #include "absl/functional/any_invocable.h"
@@ -11,6 +12,7 @@
 #include "absl/status/statusor.h"
 #include "base/clock.h"
 #include "member/apply/state_machine.h"
+#include "member/observer.h"
 #include "member/options.h"
 #include "member/peer_client.h"
 #include "member/proposal.h"
@@ -38,8 +40,11 @@ struct ControllerContext {
   raft::RawNode& node;  // on the raft loop only
   RaftInbox& raft;
   Snapshotter& snapshotter;
-  const peer::Transport& transport;
+  peer::Transport& transport;
   PeerClient& peers;
+  MemberObserver& observer;
+  // When the oldest call began that needs the leader and has no result; Duration::max() if none.
+  std::function<base::Duration()> oldest_call;
 
   base::Duration Now() const { return options.clock->Monotonic(); }
 

@@ -7,7 +7,7 @@ namespace member {
 void Controllers::OnTick(base::Duration now) {
   for (Controller* controller : std::initializer_list<Controller*>{
            &publisher, &version_monitor, &lease_expiry, &compactor, &no_space, &reconfig,
-           &leader_transfer, &failure_detector, &snapshot_backoff}) {
+           &leader_transfer, &failure_detector, &leader_probe, &snapshot_backoff}) {
     controller->Tick(now);
   }
 }

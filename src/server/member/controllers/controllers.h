@@ -7,6 +7,7 @@
 #include "member/controllers/compactor.h"
 #include "member/controllers/controller.h"
 #include "member/controllers/failure_detector.h"
+#include "member/controllers/leader_probe.h"
 #include "member/controllers/leader_transfer.h"
 #include "member/controllers/lease_expiry.h"
 #include "member/controllers/no_space.h"
@@ -28,6 +29,9 @@ class Controllers final : public RaftListener {
 
   void OnTick(base::Duration now) override;
   void OnSoftState(const raft::SoftState& state) override;
+  void OnMessage(const raft::Message& message, base::Duration arrived) override {
+    leader_probe.OnMessage(message, arrived);
+  }
   void OnConfChange() override { on_membership_(); }
   absl::Status CheckChange(const raft::ConfChange& change) override {
     return reconfig.CheckChange(change);
@@ -46,7 +50,8 @@ class Controllers final : public RaftListener {
   NoSpaceAlarm no_space{context};
   Reconfig reconfig{context};
   LeaderTransfer leader_transfer{context};
-  FailureDetector failure_detector{context};
+  FailureDetector failure_detector{context, lease_expiry};
+  LeaderProbe leader_probe{context, failure_detector};
   SnapshotBackoff snapshot_backoff{context};
 
  private:

@@ -14,8 +14,9 @@ constexpr base::Duration kTickAdvanceWindow = std::chrono::seconds(5);  // as et
 
 }  // namespace
 
-FailureDetector::FailureDetector(const ControllerContext& context)
+FailureDetector::FailureDetector(const ControllerContext& context, LeaseExpiry& leases)
     : context_(context),
+      leases_(leases),
       advance_until_(context.options.initial_election_tick_advance
                          ? context.Now() + kTickAdvanceWindow
                          : base::Duration::min()) {}
@@ -42,16 +43,28 @@ void FailureDetector::Tick(base::Duration now) {
 }
 
 void FailureDetector::OnPeerDown(raft::NodeId id) {
-  raft::RawNode& node = context_.node;
-  if (!context_.options.pre_vote || id != node.lead() || node.role() != raft::Role::kFollower)
-    return;
-  std::vector<raft::NodeId> voters = node.conf_state().voters;
-  std::erase(voters, id);
-  if (voters.size() < 2 || !node.ForgetLeader().ok()) return;  // one alone has no quorum
+  if (id != context_.node.lead() || !GiveUpLeader(LeaderFailure::kRefuses)) return;
   LOG_WARN("the leader refuses connections; starting an election early",
            {"leader-member-id", base::IdToHex(id)});
+}
 
-  if (context_.status.fitness != Fitness::kFit) return;  // it only votes
+void FailureDetector::OnLeaderSilent(base::Duration silence) {
+  const raft::NodeId id = context_.node.lead();
+  if (!GiveUpLeader(LeaderFailure::kSilent)) return;
+  LOG_WARN("the leader is silent towards a quorum; starting an election early",
+           {"leader-member-id", base::IdToHex(id)}, {"silent-for", base::DurationText(silence)});
+}
+
+bool FailureDetector::GiveUpLeader(LeaderFailure failure) {
+  raft::RawNode& node = context_.node;
+  leases_.OnLeaderGivenUp();
+  if (!context_.options.pre_vote || node.role() != raft::Role::kFollower) return false;
+  std::vector<raft::NodeId> voters = node.conf_state().voters;
+  std::erase(voters, node.lead());
+  if (voters.size() < 2 || !node.ForgetLeader().ok()) return false;  // one alone has no quorum
+  context_.observer.OnEarlyElection(failure);
+
+  if (context_.status.fitness != Fitness::kFit) return true;  // it only votes
   const base::Duration now = context_.Now();
   const base::Duration turn = context_.options.tick / 4;
   const auto rank = std::count_if(voters.begin(), voters.end(),
@@ -61,6 +74,7 @@ void FailureDetector::OnPeerDown(raft::NodeId id) {
                                             .term = node.term(),
                                             .round = std::ssize(voters) * turn,
                                             .give_up = now + context_.options.election_timeout()});
+  return true;
 }
 
 void FailureDetector::CampaignAt(base::Duration due, const Suspicion& suspicion) {

@@ -23,10 +23,6 @@ constexpr int64_t kExpiryYieldsSecondsMax = 60;
 
 }  // namespace
 
-void LeaseExpiry::OnPeerDown(raft::NodeId id) {
-  if (id == context_.node.lead()) early_election_ = true;
-}
-
 void LeaseExpiry::OnRole(raft::Role role) {
   if (role != raft::Role::kLeader) {
     if (context_.node.lead() != raft::kNoNode) early_election_ = false;

@@ -13,8 +13,8 @@ class LeaseExpiry final : public Controller {
   void Tick(base::Duration now) override;
   // The role or the leader has changed.
   void OnRole(raft::Role role);
-  // Before FailureDetector::OnPeerDown, which forgets the leader.
-  void OnPeerDown(raft::NodeId id);
+  // The next election may begin before the election timeout.
+  void OnLeaderGivenUp() { early_election_ = true; }
 
  private:
   void PromoteOnceApplied();
