@@ -7,7 +7,7 @@ from collections.abc import Callable, Iterator, Sequence
 from pathlib import Path
 
 from call_client import Connection
-from engram_testing import Server, b64, wait_for
+from engram_testing import Server, b64, free_port, wait_for
 from raw_grpc import field, fields
 
 Work = Callable[[], int]
@@ -47,6 +47,7 @@ class Subject(contextlib.AbstractContextManager["Subject"]):
             self.grpc = stack.enter_context(contextlib.closing(Connection(self.server.client_port)))
             self.grpc.calls("Lease/LeaseGrant", [message(f1=100000, f2=lease) for lease in (LEASE, SMALL_LEASE)])
             self.grpc.call("KV/Put", message(f1=b"/leased", f3=SMALL_LEASE))
+            self.grpc.call("KV/Put", message(f1=b"/large", f2=VALUE * 2000))
             for turn in range(2):
                 self.old_revision = self.revision()
                 self.write([message(f1=key(n), f2=b"%010d" % ((n + turn) * 7919 % self.keys) + VALUE, f3=LEASE * (n % 2)) for n in range(self.keys)])
@@ -102,6 +103,8 @@ def get_row(option: str, extra: bytes) -> None:
 
 for option, extra in {"": b"", "/serializable": field(7, 1), "/keys_only": field(8, 1), "/count_only": field(9, 1)}.items():
     get_row(option, extra)
+ROWS["get/one_at_a_time"] = lambda s: s.work("KV/Range", [field(1, k) for k in s.spread()], at_once=1)
+repeated("get/large", "KV/Range", field(1, b"/large"), 5)
 per_key("get/revision", "KV/Range", lambda s, k: message(f1=k, f4=s.old_revision))
 per_key("get/missing", "KV/Range", lambda s, k: field(1, k + b"x"))
 for option, extra in {"all": b"", "all/keys_only": field(8, 1), "min_mod": message(f3=10, f10=5), "max_mod": message(f3=10, f11=1 << 40),
@@ -109,6 +112,12 @@ for option, extra in {"all": b"", "all/keys_only": field(8, 1), "min_mod": messa
                       **{f"sort_{target}{limited}": message(f3=limit, f5=1, f6=number) for limited, limit in (("/limit", 10), ("", 0))
                          for number, target in enumerate(("version", "create", "mod", "value"), 1)}}.items():
     repeated(f"range/{option}", "KV/Range", ALL + extra, 1)
+for option, extra in {"descend": field(5, 2), "min_mod": field(10, 5), "sort_mod": message(f5=2, f6=3), "sort_create/limit": message(f3=1, f5=1, f6=2),
+                      "sort_value": message(f5=1, f6=4)}.items():
+    repeated(f"range/keys_only/{option}", "KV/Range", ALL + field(8, 1) + extra, 1)
+repeated("range/limit_1", "KV/Range", ALL + field(3, 1), 10)
+per_key("range/few", "KV/Range", lambda s, k: message(f1=k, f2=k[:-1] + b"~"))
+per_key("stream/few", "KV/RangeStream", lambda s, k: message(f1=k, f2=k[:-1] + b"~"))
 repeated("range/count_only", "KV/Range", ALL + field(9, 1), 10)
 repeated("range/page", "KV/Range", ALL + field(3, 500), 10)
 repeated("range/page/keys_only", "KV/Range", ALL + message(f3=500, f8=1), 10)
@@ -118,6 +127,8 @@ repeated("stream/all", "KV/RangeStream", ALL, 1)
 repeated("stream/keys_only", "KV/RangeStream", ALL + field(8, 1), 1)
 per_key("txn/read", "KV/Txn", lambda s, k: field(2, field(1, field(1, k))))
 repeated("txn/compare_range", "KV/Txn", field(1, message(f1=1, f2=2, f3=b"/data/", f6=0, f64=b"/data0")), 1)
+repeated("txn/compare_range/value", "KV/Txn", field(1, message(f1=3, f2=3, f3=b"/data/", f7=b"", f64=b"/data0")), 1)
+ROWS["txn/100_gets"] = lambda s: s.work("KV/Txn", [b"".join(field(2, field(1, field(1, k))) for k in s.spread(BATCH))] * 5)
 repeated("txn/read_all", "KV/Txn", field(2, field(1, ALL)), 1)
 
 
@@ -149,6 +160,7 @@ for option, extra in {"": b"", "/prev_kv": field(6, 1), "/filter": field(5, 1), 
     old_watch_rows(option, extra)
 ROWS["watch/old/prefixes"] = lambda s: lambda: sum(
     watch(s, [message(f1=k, f2=k + b"x", f3=s.old_revision + 1) for k in s.spread()[n::4]], 50) for n in range(4))
+ROWS["watch/old/prefixes/in_turn"] = lambda s: lambda: sum(watch(s, [message(f1=k, f2=k + b"x", f3=s.old_revision + 1)], 1) for k in s.spread(3))
 ROWS["watch/create"] = lambda s: lambda: watch(s, [field(1, k) for k in s.spread()], 0)
 ROWS["watch/create/progress_notify"] = lambda s: lambda: watch(s, [message(f1=k, f4=1) for k in s.spread()], 0)
 
@@ -164,6 +176,17 @@ def exchanges(s: Subject, method: str, requests: list[bytes]) -> int:
     return len(requests)
 
 
+def first_responses(s: Subject, method: str, request: bytes, count: int = 50) -> int:
+    """Opens streams that do not end, each until its first response."""
+    for _ in range(count):
+        stream = s.grpc.open(method)
+        s.grpc.send(stream, request, last=True)
+        if s.grpc.receive(stream) is None:
+            raise RuntimeError(f"{method} has ended")
+        s.grpc.cancel(stream)
+    return count
+
+
 ROWS["watch/cancel"] = lambda s: lambda: exchanges(s, "Watch/Watch", [field(1, message(f1=b"k", f7=9)), field(2, field(1, 9))] * 50)
 ROWS["watch/progress"] = lambda s: lambda: exchanges(s, "Watch/Watch", [field(1, field(1, b"k"))] + [field(3, b"")] * 100)
 ROWS["lease/keep_alive"] = lambda s: lambda: exchanges(s, "Lease/LeaseKeepAlive", [field(1, LEASE)] * 200)
@@ -174,6 +197,9 @@ repeated("member/list", "Cluster/MemberList")
 repeated("member/list/linearizable", "Cluster/MemberList", field(1, 1))
 repeated("status", "Maintenance/Status")
 repeated("alarm/list", "Maintenance/Alarm")
+for method in ("Check", "List"):
+    repeated(f"health/{method.lower()}", f"grpc.health.v1.Health/{method}")
+ROWS["health/watch"] = lambda s: lambda: first_responses(s, "grpc.health.v1.Health/Watch", b"")
 repeated("hash", "Maintenance/Hash", count=1)
 repeated("hashkv", "Maintenance/HashKV", count=1)
 ROWS["hashkv/revision"] = lambda s: s.work("Maintenance/HashKV", [field(1, s.old_revision)])
@@ -202,6 +228,23 @@ over_http("json/get", "/v3/kv/range", {"key": b64(key(0))})
 over_http("json/page", "/v3/kv/range", {**JSON_ALL, "limit": 500}, 5)
 over_http("json/all", "/v3/kv/range", JSON_ALL, 1)
 over_http("json/all/keys_only", "/v3/kv/range", {**JSON_ALL, "keys_only": True}, 1)
+over_http("json/get/large", "/v3/kv/range", {"key": b64("/large")}, 2)
+over_http("json/lease/keys", "/v3/lease/timetolive", {"ID": LEASE, "keys": True}, 1)
+over_http("json/lease/keep_alive", "/v3/lease/keepalive", {"ID": LEASE})
+over_http("json/status", "/v3/maintenance/status", {})
+over_http("json/snapshot", "/v3/maintenance/snapshot", {}, 1)
+
+
+@row("json/watch/old/all")
+def json_watch(s: Subject) -> Work:
+    def work() -> int:
+        with contextlib.closing(http.client.HTTPConnection("127.0.0.1", s.server.client_port, timeout=120)) as connection:
+            connection.request("POST", "/v3/watch", json.dumps({"create_request": {**JSON_ALL, "start_revision": s.old_revision + 1}}))
+            response, events = connection.getresponse(), 0
+            while events < s.keys:
+                events += len(json.loads(response.readline())["result"].get("events", ()))
+        return 1
+    return work
 
 
 # --- writes, outside /data/ ---
@@ -212,15 +255,18 @@ def guarded_put_row(target: str, compared: bytes) -> None:
 
 
 over_http("json/put", "/v3/kv/put", {"key": b64("/put"), "value": b64(VALUE)})
+over_http("json/put/large", "/v3/kv/put", {"key": b64("/put"), "value": b64(VALUE * 2000)}, 2)
 over_http("json/txn", "/v3/kv/txn", {"success": [{"request_put": {"key": b64(f"/put/{n}"), "value": b64(VALUE)}} for n in range(BATCH)]}, 5)
 for option, extra in {"": field(2, VALUE), "/lease": message(f2=VALUE, f3=SMALL_LEASE), "/prev_kv": message(f2=VALUE, f4=1), "/ignore_value": field(5, 1),
                       "/ignore_lease": message(f2=VALUE, f6=1)}.items():
     repeated(f"put{option}", "KV/Put", field(1, b"/leased") + extra)
+ROWS["put/one_at_a_time"] = lambda s: s.work("KV/Put", [message(f1=b"/put", f2=VALUE)] * 50, at_once=1)
 repeated("put/large", "KV/Put", message(f1=b"/put", f2=VALUE * 2000), 2)
 for target, compared in {"version": message(f2=0, f4=0), "create": message(f2=1, f5=0), "mod": message(f2=2, f6=0), "value": message(f2=3, f7=b""),
                          "lease": message(f2=4, f8=-1)}.items():
     guarded_put_row(target, compared)
 repeated("txn/nested", "KV/Txn", field(2, field(4, field(2, field(2, message(f1=b"/put", f2=VALUE))))))
+repeated("txn/put,read_all", "KV/Txn", field(2, field(2, field(1, b"/put"))) + field(2, field(1, ALL)), 1)
 repeated("txn/100_puts", "KV/Txn", b"".join(field(2, field(2, message(f1=b"/put/%d" % n, f2=VALUE))) for n in range(BATCH)), 5)
 ROWS["watch/live"] = lambda s: lambda: watch(s, [field(1, b"/put")] * 50, 50 * 50, [message(f1=b"/put", f2=VALUE)] * 50)
 ROWS["watch/live/prev_kv"] = lambda s: lambda: watch(s, [message(f1=b"/put", f6=1)] * 50, 50 * 50, [message(f1=b"/put", f2=VALUE)] * 50)
@@ -285,16 +331,7 @@ ROWS["election/leader"] = lambda s: s.work(f"{ELECTION}/Leader", [field(1, value
 @row("election/observe")
 def observe(s: Subject) -> Work:
     request = field(1, value_of(elected(s), 1))
-
-    def work() -> int:
-        for _ in range(50):
-            stream = s.grpc.open(f"{ELECTION}/Observe")
-            s.grpc.send(stream, request, last=True)
-            if s.grpc.receive(stream) is None:
-                raise RuntimeError("Observe has ended")
-            s.grpc.cancel(stream)
-        return 50
-    return work
+    return lambda: first_responses(s, f"{ELECTION}/Observe", request)
 
 
 def own_id(s: Subject) -> int:
@@ -302,8 +339,12 @@ def own_id(s: Subject) -> int:
 
 
 ROWS["member/update"] = lambda s: s.work("Cluster/MemberUpdate", [message(f1=own_id(s), f2=b"http://127.0.0.1:%d" % s.server.peer_port)] * 10, at_once=1)
+ROWS["member/add,remove"] = lambda s: undone(s, "Cluster/MemberAdd", [message(f1=b"http://127.0.0.1:%d" % free_port(), f2=1)],
+                                             "Cluster/MemberRemove", lambda response: field(1, int(dict(fields(value_of(response, 2)))[1])))
 ROWS["move_leader/to_itself"] = lambda s: s.work("Maintenance/MoveLeader", [field(1, own_id(s))] * 50)
 ROWS["alarm/disarm"] = lambda s: s.work("Maintenance/Alarm", [message(f1=2, f2=1, f3=1)] * 50)
+ROWS["alarm/raise,disarm"] = lambda s: undone(s, "Maintenance/Alarm", [message(f1=1, f2=own_id(s), f3=1)], "Maintenance/Alarm",
+                                              lambda response: message(f1=2, f2=header_number(response, 2), f3=1))
 repeated("downgrade/validate", "Maintenance/Downgrade", field(2, b"3.6"), 50)
 
 

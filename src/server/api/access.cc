@@ -12,6 +12,7 @@
 #include "auth/policy.h"
 #include "auth/simple_token.h"
 #include "base/status.h"
+#include "base/wire.h"
 #include "member/apply/permissions.h"
 #include "proto/rpc.pb.h"
 
@@ -235,11 +236,11 @@ absl::StatusOr<std::shared_ptr<const auth::Account>> CheckWatch(const Context& c
 }
 
 absl::Status CheckLeaseKeys(const Context& context, const rpc::Call& call,
-                            const std::vector<std::string_view>& keys) {
+                            std::string_view encoded_keys) {
   return CheckCaller(context, call, [&](const auth::Policy& policy, const auth::Identity& who) {
     if (policy.CheckAdmin(who).ok()) return absl::OkStatus();
-    for (const std::string_view key : keys)
-      RETURN_IF_ERROR(policy.CheckKeys(who, auth::Access::kRead, key));
+    for (base::wire::Reader keys(encoded_keys); keys.Next();)
+      RETURN_IF_ERROR(policy.CheckKeys(who, auth::Access::kRead, keys.bytes()));
     return absl::OkStatus();
   });
 }

@@ -43,9 +43,9 @@ absl::StatusOr<std::shared_ptr<const auth::Account>> CheckWatch(const Context& c
                                                                 const rpc::Call& call,
                                                                 std::string_view key,
                                                                 std::string_view range_end);
-// The keys of a lease, as the leader has listed them.
+// The keys of a lease, as the leader has listed them: a repeated protobuf field.
 absl::Status CheckLeaseKeys(const Context& context, const rpc::Call& call,
-                            const std::vector<std::string_view>& keys);
+                            std::string_view encoded_keys);
 
 // Stands in front of all handlers, and lets a request pass only if its caller meets the method's
 // rule. A method without a rule is for the root role only.

@@ -1,9 +1,9 @@
 #include "api/json.h"
 
 #include <google/protobuf/descriptor.h>
-#include <google/protobuf/util/json_util.h>
 
 #include <algorithm>
+#include <array>
 #include <charconv>
 #include <limits>
 #include <memory>
@@ -38,8 +38,7 @@ class JsonReader {
   }
 
  private:
-  // The library prints answers of 64 levels, which are those of 30 transactions within each other.
-  // Requests for deeper ones may not be carried out; each transaction is three levels of JSON.
+  // 30 transactions within each other, of three levels each. WireToJson prints their response.
   static constexpr int kDepthMax = 95;
   // An item of a list takes up to 100 bytes of memory, even if it is only `{}`.
   static constexpr size_t kItemsAlwaysRead = 1 << 17;
@@ -116,6 +115,18 @@ class JsonReader {
     }
   }
 
+  // How many characters follow that are ASCII and stand for themselves in a string.
+  size_t PlainBytes() const {
+    static constexpr auto kIsPlain = [] {
+      std::array<bool, 256> table{};
+      for (size_t c = 0x20; c < 0x80; ++c) table[c] = c != '"' && c != '\\';
+      return table;
+    }();
+    const std::string_view rest = text_.substr(at_);
+    const auto is_plain = [](char c) { return kIsPlain[static_cast<unsigned char>(c)]; };
+    return static_cast<size_t>(std::find_if_not(rest.begin(), rest.end(), is_plain) - rest.begin());
+  }
+
   absl::Status String(std::string* out) {
     std::string ignored;
     if (out == nullptr) out = &ignored;
@@ -125,7 +136,7 @@ class JsonReader {
       while (at_ < text_.size() && text_[at_] != '"' && text_[at_] != '\\') {
         const auto c = static_cast<unsigned char>(text_[at_]);
         if (c < 0x20) return Unexpected("in string literal");
-        const size_t length = base::Utf8Length(text_.substr(at_));
+        const size_t length = c < 0x80 ? PlainBytes() : base::Utf8Length(text_.substr(at_));
         if (length == 0) return absl::InvalidArgumentError("invalid UTF-8 in string");
         at_ += length;
       }
@@ -362,8 +373,8 @@ class JsonReader {
 
   // Either alphabet, line ends anywhere, and padding exactly where the length is a multiple of 4.
   static std::optional<std::string> FromBase64(std::string_view text) {
-    return base::DecodeBase64(
-        text, {.url = text.find_first_of("-_") != text.npos, .padded = text.size() % 4 == 0});
+    const bool url = text.contains('-') || text.contains('_');
+    return base::DecodeBase64(text, {.url = url, .padded = text.size() % 4 == 0});
   }
 
   const std::string_view text_;
@@ -377,19 +388,6 @@ absl::StatusOr<std::string> JsonToWire(std::string_view body, const protobuf::Me
   const std::unique_ptr<protobuf::Message> message(request.New());
   RETURN_IF_ERROR(JsonReader(body).Read(message.get()));
   return message->SerializeAsString();
-}
-
-absl::StatusOr<std::string> WireToJson(std::string_view bytes, const protobuf::Message& response) {
-  const std::unique_ptr<protobuf::Message> message(response.New());
-  if (!message->ParseFromArray(bytes.data(), static_cast<int>(bytes.size()))) {
-    return absl::InternalError("grpc: the response cannot be read");
-  }
-  protobuf::util::JsonPrintOptions options;
-  options.preserve_proto_field_names = true;
-  std::string json;
-  const auto printed = protobuf::util::MessageToJsonString(*message, &json, options);
-  if (!printed.ok()) return absl::InternalError(std::string(printed.message()));
-  return json;
 }
 
 }  // namespace api

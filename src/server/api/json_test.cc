@@ -1,10 +1,17 @@
 #include "api/json.h"
 
 #include <gmock/gmock.h>
+#include <google/protobuf/util/json_util.h>
 #include <gtest/gtest.h>
 
+#include <memory>
 #include <string>
+#include <utility>
 
+#include "base/random.h"
+#include "base/wire.h"
+#include "proto/election.pb.h"
+#include "proto/lock.pb.h"
 #include "proto/rpc.pb.h"
 
 namespace api {
@@ -94,6 +101,71 @@ TEST(Json, StringsAreUnicode) {
 
 TEST(Json, AStringThatIsEmptyIsNoName) {
   EXPECT_EQ(ReadAs<pb::PutRequest>(R"({"key":"","value":"YQ=="})"), R"(value: "a")");
+}
+
+// Any fields of `type`, in any order and also twice, with values that are often the default.
+std::string DrawWire(const google::protobuf::Descriptor& type, base::Random& random, int depth) {
+  using Field = google::protobuf::FieldDescriptor;
+  std::string wire;
+  const Field* chosen = nullptr;  // of a oneof
+  for (int i = 0; i < 2 * type.field_count() && depth < 5; ++i) {
+    const auto count = static_cast<uint64_t>(type.field_count());
+    const Field* const field = type.field(static_cast<int>(random.Below(count)));
+    if (field->containing_oneof() != nullptr) {
+      if (chosen != nullptr) continue;
+      chosen = field;
+    }
+    const auto number = static_cast<uint32_t>(field->number());
+    if (field->type() == Field::TYPE_MESSAGE) {
+      base::wire::AppendBytes(&wire, number, DrawWire(*field->message_type(), random, depth + 1));
+    } else if (field->type() == Field::TYPE_STRING) {
+      base::wire::AppendBytes(&wire, number, random.OneIn(2) ? "" : "\"\\\né/");
+    } else if (field->type() == Field::TYPE_BYTES) {
+      base::wire::AppendBytes(&wire, number,
+                              std::string(random.Below(70), static_cast<char>(random.Next())));
+    } else {
+      base::wire::AppendUint(&wire, number, random.OneIn(2) ? random.Below(3) : random.Next());
+    }
+  }
+  base::wire::AppendBytes(&wire, 999, "unknown");
+  return wire;
+}
+
+void ExpectTheLibrarysJson(const google::protobuf::Descriptor& type, base::Random& random) {
+  const auto& prototype =
+      *google::protobuf::MessageFactory::generated_factory()->GetPrototype(&type);
+  const std::string wire = DrawWire(type, random, 0);
+  const std::unique_ptr<google::protobuf::Message> message(prototype.New());
+  ASSERT_TRUE(message->ParseFromString(wire));
+  google::protobuf::util::JsonPrintOptions options;
+  options.preserve_proto_field_names = true;
+  std::string expected;
+  ASSERT_TRUE(google::protobuf::util::MessageToJsonString(*message, &expected, options).ok());
+  EXPECT_EQ(WireToJson(wire, prototype).value_or("an error"), expected) << type.name();
+}
+
+TEST(Json, EveryResponseIsPrintedAsByTheLibrary) {
+  base::SeededRandom random(1);
+  for (const auto* file :
+       {pb::RangeRequest::descriptor()->file(), v3lockpb::LockRequest::descriptor()->file(),
+        v3electionpb::LeaderRequest::descriptor()->file()}) {
+    for (int service = 0; service < file->service_count(); ++service) {
+      for (int call = 0; call < 20 * file->service(service)->method_count(); ++call)
+        ExpectTheLibrarysJson(*file->service(service)->method(call / 20)->output_type(), random);
+    }
+  }
+}
+
+TEST(Json, WhatIsNoResponseIsNotPrinted) {
+  std::string deep;
+  for (int level = 0; level < 60; ++level) {
+    std::string op;
+    base::wire::AppendBytes(&op, 4, std::exchange(deep, {}));
+    base::wire::AppendBytes(&deep, 3, op);
+  }
+  for (const std::string& wire : {std::string("\x0a\x05"), std::string("\x08\x01"), deep})
+    EXPECT_TRUE(absl::IsInternal(WireToJson(wire, pb::TxnResponse::default_instance()).status()));
+  EXPECT_FALSE(WireToJson("\x12\x01\xff", pb::AuthUserListResponse::default_instance()).ok());
 }
 
 }  // namespace

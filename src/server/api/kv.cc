@@ -185,15 +185,7 @@ void DeleteRange(const Context& context, rpc::CallPtr call, std::string_view req
 void RespondToReadTxn(const Context& context, const rpc::CallPtr& call,
                       absl::StatusOr<member::Outcome> outcome) {
   if (!outcome.ok()) return call->Finish(outcome.status());
-  rpc::Message message = context.WithHeader(outcome->revision);
-  // Copying a large body would hold up the loop.
-  constexpr size_t kCopiedBodyBytesMax = 1 << 20;
-  if (outcome->body.size() <= kCopiedBodyBytesMax) {
-    message.bytes()->append(outcome->body);
-  } else {
-    message.AddShared(std::make_shared<const std::string>(std::move(outcome->body)));
-  }
-  call->Respond(std::move(message));
+  RespondWithBody(context, *call, outcome->revision, std::move(outcome->body));
 }
 
 // Any thread.

@@ -48,8 +48,7 @@ void Revoke(const Context& context, rpc::CallPtr call, std::string_view request)
 
 void RespondTimeToLive(const Context& context, rpc::Call& call, int64_t id,
                        const std::optional<member::LeaseTtl>& ttl) {
-  std::vector<std::string_view> keys;
-  if (ttl.has_value()) keys.assign(ttl->keys.begin(), ttl->keys.end());
+  const std::string_view keys = ttl.has_value() ? ttl->encoded_keys : std::string_view();
   if (const absl::Status permitted = CheckLeaseKeys(context, call, keys); !permitted.ok())
     return call.Finish(permitted);
   rpc::Message message = context.WithHeader(context.member.store().current_revision());
@@ -57,10 +56,7 @@ void RespondTimeToLive(const Context& context, rpc::Call& call, int64_t id,
   wire::AppendNonZero(out, 2, static_cast<uint64_t>(id));
   wire::AppendNonZero(out, 3, static_cast<uint64_t>(ttl.has_value() ? ttl->remaining_seconds : -1));
   if (ttl.has_value()) wire::AppendNonZero(out, 4, static_cast<uint64_t>(ttl->granted_seconds));
-  size_t bytes = out->size();
-  for (const std::string_view key : keys) bytes += 1 + wire::VarintSize(key.size()) + key.size();
-  out->reserve(bytes);
-  for (const std::string_view key : keys) wire::AppendBytes(out, 5, key);
+  out->append(keys);
   call.Respond(std::move(message));
 }
 

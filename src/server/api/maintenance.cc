@@ -112,6 +112,8 @@ void HashKv(const Context& context, rpc::CallPtr call, std::string_view request)
 void MoveLeader(const Context& context, rpc::CallPtr call, std::string_view request) {
   pb::MoveLeaderRequest move;
   if (!Parse(request, &move)) return call->Finish(UnmarshalError());
+  if (context.member.is_leader() && move.targetid() == context.member.id())
+    return call->Respond(rpc::Message());
   net::Loop& loop = call->loop();
   context.member.MoveLeader(move.targetid(), [&context, &loop, call = std::move(call)](
                                                  const absl::Status& status) mutable {

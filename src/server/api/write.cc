@@ -20,14 +20,9 @@ class CallProposal final : public member::Proposal {
     if (edit_ != nullptr && result.status.ok()) edit_(&result.body);
     net::Loop& loop = call_->loop();
     context_.answers.Deliver(
-        loop, [&context = context_, call = std::move(call_), result = std::move(result)] {
-          if (!result.status.ok()) {
-            call->Finish(result.status);
-            return;
-          }
-          rpc::Message message = context.WithHeader(result.revision);
-          message.bytes()->append(result.body);
-          call->Respond(std::move(message));
+        loop, [&context = context_, call = std::move(call_), result = std::move(result)]() mutable {
+          if (!result.status.ok()) return call->Finish(result.status);
+          RespondWithBody(context, *call, result.revision, std::move(result.body));
         });
   }
 
@@ -54,6 +49,17 @@ void RunConsensus(member::Member& member, net::Loop& loop) {
 }
 
 }  // namespace
+
+void RespondWithBody(const Context& context, rpc::Call& call, int64_t revision, std::string body) {
+  constexpr size_t kCopiedBodyBytesMax = 16 << 10;
+  rpc::Message message = context.WithHeader(revision);
+  if (body.size() <= kCopiedBodyBytesMax) {
+    message.bytes()->append(body);
+  } else {
+    message.AddShared(std::make_shared<const std::string>(std::move(body)));
+  }
+  call.Respond(std::move(message));
+}
 
 member::CancelFlag CancelFlagOf(rpc::Call& call) {
   auto cancelled = std::make_shared<std::atomic<bool>>(false);

@@ -35,4 +35,7 @@ bool CheckRoom(const Context& context, const rpc::CallPtr& call, uint64_t cost);
 // this.
 void WhenLinearizable(const Context& context, rpc::CallPtr call, absl::AnyInvocable<void()> then);
 
+// Sends the header for `revision`, followed by `body`.
+void RespondWithBody(const Context& context, rpc::Call& call, int64_t revision, std::string body);
+
 }  // namespace api

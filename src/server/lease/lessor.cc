@@ -31,6 +31,19 @@ std::string EncodeRecord(int64_t id, int64_t ttl_seconds, int64_t remaining_ttl_
   return record;
 }
 
+template <typename Keys>
+std::string EncodeRepeated(uint32_t field, const Keys& keys) {
+  namespace wire = base::wire;
+  const uint64_t tag = uint64_t{field} << 3 | static_cast<uint64_t>(wire::Type::kBytes);
+  size_t bytes = keys.size() * wire::VarintSize(tag);
+  for (const std::string_view key : keys) bytes += wire::VarintSize(key.size()) + key.size();
+  std::string encoded(bytes, '\0');
+  char* at = encoded.data();
+  for (const std::string_view key : keys)
+    at = std::copy(key.begin(), key.end(), wire::PutVarint(wire::PutVarint(at, tag), key.size()));
+  return encoded;
+}
+
 class BackendLeaseStorage final : public LeaseStorage {
  public:
   explicit BackendLeaseStorage(mvcc::Backend& backend) : backend_(backend) {}
@@ -249,17 +262,21 @@ absl::StatusOr<std::vector<std::string>> Lessor::AttachedKeys(int64_t id) const 
 }
 
 absl::StatusOr<std::vector<std::string>> Lessor::Keys(int64_t id) const {
+  const std::lock_guard lock(impl_->mutex);
+  const Lease* const lease = impl_->Find(id);
+  if (lease == nullptr) return LeaseNotFoundError();
+  return std::vector<std::string>(lease->keys.begin(), lease->keys.end());
+}
+
+absl::StatusOr<std::string> Lessor::EncodedKeys(int64_t id, uint32_t field) const {
   constexpr size_t kSortedKeysMax = 1000;
-  std::vector<std::string> keys;
-  {
-    std::lock_guard lock(impl_->mutex);
-    const Lease* const lease = impl_->Find(id);
-    if (lease == nullptr) return LeaseNotFoundError();
-    keys.reserve(lease->keys.size());
-    for (const std::string& key : lease->keys) keys.push_back(key);
-  }
-  if (keys.size() <= kSortedKeysMax) std::sort(keys.begin(), keys.end());
-  return keys;
+  const std::lock_guard lock(impl_->mutex);
+  const Lease* const lease = impl_->Find(id);
+  if (lease == nullptr) return LeaseNotFoundError();
+  if (lease->keys.size() > kSortedKeysMax) return EncodeRepeated(field, lease->keys);
+  std::vector<std::string_view> sorted(lease->keys.begin(), lease->keys.end());
+  std::ranges::sort(sorted);
+  return EncodeRepeated(field, sorted);
 }
 
 absl::Status Lessor::Revoke(int64_t id) {

@@ -103,9 +103,11 @@ class Lessor final : public mvcc::LeaseHooks {
   // --- any thread ---
   bool Exists(int64_t id) const;
   std::optional<LeaseInfo> Find(int64_t id) const;
-  // As AttachedKeys, for TimeToLive and permission checks. Only a short list, which a person may
-  // read, is sorted: etcd promises no order.
+  // As AttachedKeys, but in no order.
   absl::StatusOr<std::vector<std::string>> Keys(int64_t id) const;
+  // The keys as a repeated protobuf field. Only a short list, which a person may read, is sorted:
+  // etcd promises no order.
+  absl::StatusOr<std::string> EncodedKeys(int64_t id, uint32_t field) const;
   int64_t LeaseOf(std::string_view key) const;  // 0 if none
   // Sorted by remaining time; by id if not primary.
   std::vector<LeaseInfo> Leases() const;

@@ -249,9 +249,9 @@ void LeaseService::ReadTimeToLive(int64_t id, bool keys,
   // A lease may have very many keys, and this may be the raft loop.
   using Reply = PendingReply<ResultCallback<std::optional<LeaseTtl>>>;
   parts_.retries.Post([this, id, found = std::move(ttl), reply = Reply(std::move(done))]() mutable {
-    auto attached = parts_.lessor.Keys(id);
+    auto attached = parts_.lessor.EncodedKeys(id, LeaseTtl::kKeysField);
     if (!attached.ok()) return reply.Take()(std::optional<LeaseTtl>());  // revoked meanwhile
-    found.keys = *std::move(attached);
+    found.encoded_keys = *std::move(attached);
     reply.Take()(std::optional(std::move(found)));
   });
 }

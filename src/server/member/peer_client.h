@@ -20,9 +20,11 @@ template <typename T>
 using ResultCallback = absl::AnyInvocable<void(absl::StatusOr<T>)>;
 
 struct LeaseTtl {
+  static constexpr uint32_t kKeysField = 5;  // of LeaseTimeToLiveResponse
+
   int64_t remaining_seconds = 0;
   int64_t granted_seconds = 0;
-  std::vector<std::string> keys;  // if they were requested
+  std::string encoded_keys;  // as that field, if they were requested
 };
 
 // A field that etcd ignores, in both messages of POST /leases. The request lists the leases to

@@ -101,9 +101,10 @@ absl::StatusOr<std::optional<LeaseTtl>> DecodeTimeToLive(const peer::Answer& res
       !ttl.ParseFromArray(inner->data(), static_cast<int>(inner->size())) || ttl.id() != id) {
     return UnexpectedResponse(response);
   }
-  return std::optional(LeaseTtl{.remaining_seconds = ttl.ttl(),
-                                .granted_seconds = ttl.grantedttl(),
-                                .keys = {ttl.keys().begin(), ttl.keys().end()}});
+  LeaseTtl found{.remaining_seconds = ttl.ttl(), .granted_seconds = ttl.grantedttl()};
+  for (const std::string& key : ttl.keys())
+    base::wire::AppendBytes(&found.encoded_keys, LeaseTtl::kKeysField, key);
+  return std::optional(std::move(found));
 }
 
 absl::StatusOr<std::vector<cluster::Member>> DecodePromotion(const peer::Answer& response) {

@@ -68,9 +68,8 @@ PeerResponse TimeToLiveResponse(int64_t id, const absl::StatusOr<std::optional<L
   response.set_id(id);
   response.set_ttl(ttl->remaining_seconds);
   response.set_grantedttl(ttl->granted_seconds);
-  for (const std::string& key : ttl->keys) response.add_keys(key);
   std::string body;
-  base::wire::AppendBytes(&body, 1, response.SerializeAsString());
+  base::wire::AppendBytes(&body, 1, response.SerializeAsString() + ttl->encoded_keys);
   return ProtobufResponse(std::move(body));
 }
 

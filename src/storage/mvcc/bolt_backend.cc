@@ -678,12 +678,25 @@ absl::StatusOr<uint32_t> BoltBackend::Hash() {
       ASSIGN_OR_RETURN(const bolt::Bucket bucket, state->tx().bucket(buckets.key()));
       bolt::Cursor pairs = bucket.cursor();
       ASSIGN_OR_RETURN(bool pair, pairs.First());
+      // The keys and values of a page follow each other, and cost less in one piece.
+      std::string_view run;
+      const auto add = [&](std::string_view bytes) {
+        if (bytes.data() == run.data() + run.size()) {
+          run = {run.data(), run.size() + bytes.size()};
+        } else {
+          hash = base::Crc32c(hash, std::exchange(run, bytes));
+        }
+      };
       while (pair) {
         const bool local = is_meta && (pairs.key() == "consistent_index" || pairs.key() == "term" ||
                                        pairs.key() == "storageVersion");
-        if (!local) hash = base::Crc32c(base::Crc32c(hash, pairs.key()), pairs.value());
+        if (!local) {
+          add(pairs.key());
+          add(pairs.value());
+        }
         ASSIGN_OR_RETURN(pair, pairs.Next());
       }
+      hash = base::Crc32c(hash, run);
     }
     ASSIGN_OR_RETURN(found, buckets.Next());
   }

@@ -106,6 +106,20 @@ std::optional<Change> KeyIndex::Newest(std::string_view key, int64_t at_main) co
   return tree_->Newest(key, at_main);
 }
 
+bool KeyIndex::FindChanges(std::string_view key, std::string_view end, int64_t first_main,
+                           int64_t last_main, size_t* steps, std::vector<int64_t>* mains) const {
+  if (*steps == 0 || (!end.empty() && CountNow(key, end) >= *steps)) return false;
+  tree_->Walk(key, end, SIZE_MAX, false, [&](std::string_view, const char* state) {
+    for (int64_t at = last_main; --*steps > 0; at = mains->back() - 1) {
+      const std::optional<Change> change = internal::NewestAt(state, at);
+      if (!change.has_value() || change->revision.main < first_main) break;
+      mains->push_back(change->revision.main);
+    }
+    return *steps > 0;
+  });
+  return *steps > 0;
+}
+
 std::vector<Change> KeyIndex::History(std::string_view key) const { return tree_->History(key); }
 size_t KeyIndex::live_keys() const { return tree_->live_keys(); }
 size_t KeyIndex::keys() const { return tree_->keys(); }

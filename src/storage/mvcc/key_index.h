@@ -133,6 +133,11 @@ class KeyIndex {
   // The key's newest change, be it a put or a tombstone.
   std::optional<Change> Newest(std::string_view key, int64_t at_main) const;
 
+  // Appends the main revision of each change of the interval from `first_main` to `last_main`, in
+  // no order. Each key and each change takes one from `*steps`. False if those are too few.
+  bool FindChanges(std::string_view key, std::string_view end, int64_t first_main,
+                   int64_t last_main, size_t* steps, std::vector<int64_t>* mains) const;
+
   // All kept changes of a key, oldest first.
   std::vector<Change> History(std::string_view key) const;
 

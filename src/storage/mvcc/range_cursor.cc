@@ -11,17 +11,10 @@
 namespace mvcc {
 namespace {
 
-// So few are still in the CPU's cache after their copy.
-constexpr size_t kRecordsPerVerify = 16;
-
 uint64_t ZigZag(int64_t v) {
   return static_cast<uint64_t>(v) << 1 ^ static_cast<uint64_t>(v >> 63);
 }
 int64_t UnZigZag(uint64_t v) { return static_cast<int64_t>(v >> 1 ^ (~(v & 1) + 1)); }
-
-size_t FieldSize(uint32_t field, size_t bytes) {
-  return base::wire::VarintSize(uint64_t{field} << 3) + base::wire::VarintSize(bytes) + bytes;
-}
 
 }  // namespace
 
@@ -49,14 +42,15 @@ struct RangeCursor::State {
   size_t plan_at = 0;
   uintptr_t plan_last = 0;
   int64_t count = -1;
-  // Keys in order and without values come from the index alone, in the place of records and a plan.
-  const bool lists_keys = query.keys_only && InKeyOrder(query);
+  // Keys without values come from the index alone, in the place of records and a plan.
+  const bool lists_keys = ListsKeys(query);
   KeyQueue keys;
   uint64_t key_bytes = 0;  // of all that were pushed, as in a response but without their tags
 
   absl::Status TakePoint();
   absl::Status MoveToNewDb();
   absl::StatusOr<Size> MakePlan(uint32_t field);
+  void PushKey(std::string_view found, const KeyState& state);
   absl::Status SliceFromIndex();
   absl::Status AllSorted();
   void SliceFromPlan();
@@ -111,6 +105,12 @@ absl::Status RangeCursor::State::MoveToNewDb() {
   return absl::OkStatus();
 }
 
+void RangeCursor::State::PushKey(std::string_view found, const KeyState& state) {
+  keys.Push(found, state);
+  const size_t bytes = EncodedSize(KeyOnly(found, state));
+  key_bytes += base::wire::VarintSize(bytes) + bytes;
+}
+
 absl::Status RangeCursor::State::SliceFromIndex() {
   std::vector<Revision> revisions;
   const auto visit = [&](std::string_view found, const KeyState& state) {
@@ -120,9 +120,7 @@ absl::Status RangeCursor::State::SliceFromIndex() {
     }
     ++walked;
     if (lists_keys) {
-      keys.Push(found, state);
-      const size_t bytes = EncodedSize(KeyOnly(found, state));
-      key_bytes += base::wire::VarintSize(bytes) + bytes;
+      PushKey(found, state);
     } else {
       revisions.push_back(state.mod);
     }
@@ -135,7 +133,15 @@ absl::Status RangeCursor::State::SliceFromIndex() {
 
 absl::Status RangeCursor::State::AllSorted() {
   RangeResult result;
-  ASSIGN_OR_RETURN(records, SortedRecords(store, query, point, &result));
+  if (lists_keys) {
+    const auto push = [this](std::string_view found, const KeyState& state) {
+      PushKey(found, state);
+    };
+    RETURN_IF_ERROR(VisitSortedKeys(store, query, point, &result, push));
+  } else {
+    ASSIGN_OR_RETURN(records, SortedRecords(store, query, point, &result));
+  }
+  walked = result.returned;
   walking = false;
   more = result.more;
   count = result.count;
@@ -192,12 +198,14 @@ absl::StatusOr<RangeCursor::Size> RangeCursor::State::MakePlan(uint32_t field) {
   std::string key_only;
   while (walking) {
     RETURN_IF_ERROR(InKeyOrder(query) ? SliceFromIndex() : AllSorted());
-    for (const std::string_view stored : records) {
+    for (size_t i = 0; i < records.size(); ++i) {
+      const std::string_view stored = records[i];
       const auto address = reinterpret_cast<uintptr_t>(stored.data());
       base::wire::AppendVarint(&plan, ZigZag(static_cast<int64_t>(address - last)));
       base::wire::AppendVarint(&plan, stored.size());
       last = address;
       if (query.keys_only) {
+        PrefetchBehind(records, i);
         key_only.clear();
         RETURN_IF_ERROR(AppendRecord(query, stored, field, &key_only));
         size.bytes += key_only.size();
@@ -238,7 +246,7 @@ absl::StatusOr<RangeCursor::Chunk> RangeCursor::Next(size_t keys_max, uint64_t b
         const KeyQueue::Entry entry = state.keys.Pop();
         AppendKeyOnly(field, entry.key, entry.state, out);
       } else {
-        if (!state.query.keys_only) PrefetchBehind(state.records, state.next_record);
+        PrefetchBehind(state.records, state.next_record);
         copied.push_back(state.records[state.next_record++]);
         RETURN_IF_ERROR(AppendRecord(state.query, copied.back(), field, out));
       }

@@ -96,14 +96,13 @@ inline bool MayBeginAnew(int64_t revision, const absl::Status& status) {
 }
 
 // Replaces `records` by those of revisions that the index gave at this point; the absence of one is
-// damage.
-absl::Status FetchRecords(const Store& store, const ReadPoint& point,
-                          std::span<const Revision> revisions,
-                          std::vector<std::string_view>* records);
-// The same, for a caller that verifies the records when it uses them.
+// damage. The caller verifies them when it uses them.
 absl::Status LocateRecords(const Store& store, const ReadPoint& point,
                            std::span<const Revision> revisions,
                            std::vector<std::string_view>* records);
+
+// So few are still in the CPU's cache after their copy.
+inline constexpr size_t kRecordsPerVerify = 16;
 
 // For who copies records[at] now and those behind it next: they lie all over the file, where the
 // CPU does not look ahead by itself.
@@ -112,12 +111,23 @@ void PrefetchBehind(std::span<const std::string_view> records, size_t at);
 // Whether the answer is the interval as the index has it: neither sorted anew nor filtered.
 bool InKeyOrder(const RangeQuery& query);
 
-// The records of any other query, in the pinned view: filtered, sorted and cut to the limit. Sets
-// `count`, `returned` and `more` of a fresh result.
+// Whether the index has all that the answer shows. It knows no lease, so as in etcd, keys without
+// values have one only if they are sorted by value.
+bool ListsKeys(const RangeQuery& query);
+
+// The records of a query that is not in key order, as LocateRecords gives them: filtered, sorted
+// and cut to the limit. Sets `count`, `returned` and `more` of a fresh result.
 absl::StatusOr<std::vector<std::string_view>> SortedRecords(const Store& store,
                                                             const RangeQuery& query,
                                                             const ReadPoint& point,
                                                             RangeResult* result);
+// The same for a query that lists keys.
+absl::Status VisitSortedKeys(const Store& store, const RangeQuery& query, const ReadPoint& point,
+                             RangeResult* result,
+                             absl::FunctionRef<void(std::string_view, const KeyState&)> visit);
+
+// What `bytes` take as a protobuf field.
+size_t FieldSize(uint32_t field, size_t bytes);
 
 // Appends a record as the query wants it: whole, or without its value.
 absl::Status AppendRecord(const RangeQuery& query, std::string_view stored, uint32_t field,

@@ -12,10 +12,13 @@
 namespace mvcc {
 namespace {
 
+// Left free behind the records of a response for what follows them, or all would be copied again.
+constexpr size_t kRoomBehindRecords = 64;
+
 // A key-value on its way into an answer.
 struct Item {
   KeyState state;
-  std::string_view stored;  // in the pinned view; fetched when needed
+  std::string_view stored;  // in the pinned view; located when needed
   std::string_view value;   // for sorting by value
   size_t place = 0;         // in key order
 };
@@ -53,6 +56,10 @@ void AppendAsField(uint32_t field, const KeyValue& kv, std::string* out) {
 
 }  // namespace
 
+size_t FieldSize(uint32_t field, size_t bytes) {
+  return base::wire::VarintSize(uint64_t{field} << 3) + base::wire::VarintSize(bytes) + bytes;
+}
+
 KeyValue KeyOnly(std::string_view key, const KeyState& state) {
   KeyValue kv;
   kv.key = key;
@@ -74,8 +81,6 @@ absl::Status AppendRecord(const RangeQuery& query, std::string_view stored, uint
   }
   ASSIGN_OR_RETURN(KeyValue kv, DecodeKeyValue(stored));
   kv.value = {};
-  // etcd answers from its index, which knows no lease, unless it has to sort by value.
-  if (query.sort_target != SortTarget::kValue) kv.lease = 0;
   AppendAsField(field, kv, out);
   return absl::OkStatus();
 }
@@ -98,21 +103,19 @@ absl::Status TakeReadPoint(const Store& store, const Store::Impl& impl, const Ra
 absl::Status LocateRecords(const Store& store, const ReadPoint& point,
                            std::span<const Revision> revisions,
                            std::vector<std::string_view>* records) {
-  std::vector<std::optional<std::string_view>> found(revisions.size());
-  RETURN_IF_ERROR(point.view->LocateMany(revisions, found));
   records->clear();
-  for (size_t i = 0; i < found.size(); ++i) {
-    if (!found[i].has_value()) return MissingRecord(store, revisions[i]);
-    records->push_back(*found[i]);
+  records->reserve(revisions.size());
+  std::vector<std::optional<std::string_view>> found;
+  // In slices, because each lookup needs several times the memory of its result.
+  for (; !revisions.empty(); revisions = revisions.subspan(found.size())) {
+    found.assign(std::min(revisions.size(), kKeysPerLock), std::nullopt);
+    RETURN_IF_ERROR(point.view->LocateMany(revisions.first(found.size()), found));
+    for (size_t i = 0; i < found.size(); ++i) {
+      if (!found[i].has_value()) return MissingRecord(store, revisions[i]);
+      records->push_back(*found[i]);
+    }
   }
   return absl::OkStatus();
-}
-
-absl::Status FetchRecords(const Store& store, const ReadPoint& point,
-                          std::span<const Revision> revisions,
-                          std::vector<std::string_view>* records) {
-  RETURN_IF_ERROR(LocateRecords(store, point, revisions, records));
-  return point.view->Verify(*records);
 }
 
 void PrefetchBehind(std::span<const std::string_view> records, size_t at) {
@@ -235,74 +238,100 @@ absl::StatusOr<RangeResult> RangeOne(const Store& store, const RangeQuery& query
                      .more = false};
   if (!state.has_value() || query.count_only || !Passes(query, *state)) return result;
   result.returned = 1;
-  if (query.keys_only && query.sort_target != SortTarget::kValue) {
+  if (ListsKeys(query)) {
     AppendKeyOnly(field, query.key, *state, out);
     return result;
   }
   ASSIGN_OR_RETURN(const std::string_view stored, FetchStored(store, point, *state));
+  if (!query.keys_only) out->reserve(out->size() + stored.size() + kRoomBehindRecords);
   RETURN_IF_ERROR(AppendRecord(query, stored, field, out));
   return result;
 }
 
-// In key order and unfiltered: nothing is held but one slice. Stops after the limit.
+// Calls `use` with the place of each record, and verifies the records while they are in the CPU's
+// cache.
+absl::Status UseRecords(const ReadPoint& point, std::span<const std::string_view> records,
+                        absl::FunctionRef<absl::Status(size_t)> use) {
+  for (size_t first = 0; first < records.size(); first += kRecordsPerVerify) {
+    const size_t count = std::min(kRecordsPerVerify, records.size() - first);
+    absl::Status used;
+    for (size_t i = first; i < first + count && used.ok(); ++i) {
+      PrefetchBehind(records, i);
+      used = use(i);
+    }
+    RETURN_IF_ERROR(point.view->Verify(records.subspan(first, count)));  // which explains more
+    RETURN_IF_ERROR(used);
+  }
+  return absl::OkStatus();
+}
+
+absl::Status AppendRecords(const RangeQuery& query, const ReadPoint& point,
+                           std::span<const std::string_view> records, uint32_t field,
+                           std::string* out) {
+  if (!query.keys_only && !records.empty()) {
+    size_t bytes = out->size() + kRoomBehindRecords;
+    for (const std::string_view stored : records) bytes += FieldSize(field, stored.size());
+    out->reserve(bytes);
+  }
+  return UseRecords(point, records,
+                    [&](size_t i) { return AppendRecord(query, records[i], field, out); });
+}
+
+// In key order and unfiltered. Stops after the limit.
 absl::Status RangeInOrder(const Store& store, const RangeQuery& query, const ReadPoint& point,
                           uint32_t field, std::string* out, RangeResult* result) {
   IndexWalk walk(store, query.key, query.range_end, point);
   std::vector<Revision> revisions;
-  std::vector<std::string_view> records;
-  const bool limited = query.limit > 0;
-  bool going = true;
-  while (going) {
-    revisions.clear();
-    const auto visit = [&](std::string_view key, const KeyState& state) {
-      if (limited && result->returned == query.limit) {
-        result->more = true;
-        return false;
-      }
-      ++result->returned;
-      if (query.keys_only) {
-        AppendKeyOnly(field, key, state, out);
-      } else {
-        revisions.push_back(state.mod);
-      }
-      return true;
-    };
-    ASSIGN_OR_RETURN(going, walk.Slice(visit));
-    RETURN_IF_ERROR(FetchRecords(store, point, revisions, &records));
-    for (size_t i = 0; i < records.size(); ++i) {
-      PrefetchBehind(records, i);
-      AppendField(field, records[i], out);
+  const auto visit = [&](std::string_view key, const KeyState& state) {
+    if (query.limit > 0 && result->returned == query.limit) {
+      result->more = true;
+      return false;
     }
+    ++result->returned;
+    if (query.keys_only) {
+      AppendKeyOnly(field, key, state, out);
+    } else {
+      revisions.push_back(state.mod);
+    }
+    return true;
+  };
+  for (bool going = true; going;) {
+    ASSIGN_OR_RETURN(going, walk.Slice(visit));
   }
+  result->count = result->returned;
   if (result->more) {
     ASSIGN_OR_RETURN(result->count, IndexWalk(store, query.key, query.range_end, point).Count());
-  } else {
-    result->count = result->returned;
   }
-  return absl::OkStatus();
+  std::vector<std::string_view> records;
+  RETURN_IF_ERROR(LocateRecords(store, point, revisions, &records));
+  return AppendRecords(query, point, records, field, out);
 }
 
-absl::Status FetchItems(const Store& store, const ReadPoint& point, std::span<Item> items) {
+absl::StatusOr<std::vector<std::string_view>> LocateItems(const Store& store,
+                                                          const ReadPoint& point,
+                                                          std::span<const Item> items) {
   std::vector<Revision> revisions;
   revisions.reserve(items.size());
   for (const Item& item : items) revisions.push_back(item.state.mod);
   std::vector<std::string_view> records;
-  RETURN_IF_ERROR(FetchRecords(store, point, revisions, &records));
-  for (size_t i = 0; i < items.size(); ++i) items[i].stored = records[i];
-  return absl::OkStatus();
+  RETURN_IF_ERROR(LocateRecords(store, point, revisions, &records));
+  return records;
 }
 
-}  // namespace
-
-bool InKeyOrder(const RangeQuery& query) {
-  return query.sort_target == SortTarget::kKey && query.sort_order != SortOrder::kDescend &&
-         !HasFilters(query);
+absl::Status ReadValues(const Store& store, const ReadPoint& point, std::span<Item> items) {
+  ASSIGN_OR_RETURN(const auto records, LocateItems(store, point, items));
+  return UseRecords(point, records, [&](size_t i) -> absl::Status {
+    ASSIGN_OR_RETURN(const KeyValue kv, DecodeKeyValue(records[i]));
+    items[i].stored = records[i];
+    items[i].value = kv.value;
+    return absl::OkStatus();
+  });
 }
 
-absl::StatusOr<std::vector<std::string_view>> SortedRecords(const Store& store,
-                                                            const RangeQuery& query,
-                                                            const ReadPoint& point,
-                                                            RangeResult* result) {
+// Filtered, sorted and cut to the limit. `on_key` gets the keys in the order of their places.
+absl::StatusOr<std::vector<Item>> SortedItems(const Store& store, const RangeQuery& query,
+                                              const ReadPoint& point, RangeResult* result,
+                                              absl::FunctionRef<void(std::string_view)> on_key) {
   // The limit cuts before sorting when the order asked for is none (whatever the target), or that
   // of keys.
   const bool early_limit =
@@ -312,38 +341,65 @@ absl::StatusOr<std::vector<std::string_view>> SortedRecords(const Store& store,
   std::vector<Item> items;
   bool cut = false;
   IndexWalk walk(store, query.key, query.range_end, point);
-  bool going = true;
-  while (going) {
-    const auto visit = [&](std::string_view, const KeyState& state) {
-      ++result->count;
-      if (Passes(query, state)) items.push_back({state, {}, {}, items.size()});
-      cut = early_limit && static_cast<int64_t>(items.size()) > query.limit;
-      return !cut;
-    };
+  const auto visit = [&](std::string_view key, const KeyState& state) {
+    ++result->count;
+    if (Passes(query, state)) {
+      items.push_back({state, {}, {}, items.size()});
+      on_key(key);
+    }
+    cut = early_limit && std::ssize(items) > query.limit;
+    return !cut;
+  };
+  for (bool going = true; going;) {
     ASSIGN_OR_RETURN(going, walk.Slice(visit));
   }
   if (cut) {
     ASSIGN_OR_RETURN(result->count, IndexWalk(store, query.key, query.range_end, point).Count());
   }
-  const bool by_value = query.sort_target == SortTarget::kValue;
-  if (by_value) {
-    RETURN_IF_ERROR(FetchItems(store, point, items));
-    for (Item& item : items) {
-      ASSIGN_OR_RETURN(const KeyValue kv, DecodeKeyValue(item.stored));
-      item.value = kv.value;
-    }
-  }
+  if (query.sort_target == SortTarget::kValue) RETURN_IF_ERROR(ReadValues(store, point, items));
   Sort(query, &items);
-  if (query.limit > 0 && static_cast<int64_t>(items.size()) > query.limit) {
+  if (query.limit > 0 && std::ssize(items) > query.limit) {
     items.resize(static_cast<size_t>(query.limit));
     result->more = true;
   }
-  if (!by_value) RETURN_IF_ERROR(FetchItems(store, point, items));
+  result->returned = std::ssize(items);
+  return items;
+}
+
+}  // namespace
+
+bool InKeyOrder(const RangeQuery& query) {
+  return query.sort_target == SortTarget::kKey && query.sort_order != SortOrder::kDescend &&
+         !HasFilters(query);
+}
+
+bool ListsKeys(const RangeQuery& query) {
+  return query.keys_only && query.sort_target != SortTarget::kValue;
+}
+
+absl::StatusOr<std::vector<std::string_view>> SortedRecords(const Store& store,
+                                                            const RangeQuery& query,
+                                                            const ReadPoint& point,
+                                                            RangeResult* result) {
+  ASSIGN_OR_RETURN(const auto items,
+                   SortedItems(store, query, point, result, [](std::string_view) {}));
+  if (query.sort_target != SortTarget::kValue) return LocateItems(store, point, items);
   std::vector<std::string_view> records;
   records.reserve(items.size());
   for (const Item& item : items) records.push_back(item.stored);
-  result->returned = static_cast<int64_t>(records.size());
   return records;
+}
+
+absl::Status VisitSortedKeys(const Store& store, const RangeQuery& query, const ReadPoint& point,
+                             RangeResult* result,
+                             absl::FunctionRef<void(std::string_view, const KeyState&)> visit) {
+  std::string keys;
+  std::vector<size_t> bounds = {0};  // in `keys`, by place
+  const auto keep = [&](std::string_view key) { bounds.push_back(keys.append(key).size()); };
+  ASSIGN_OR_RETURN(const auto items, SortedItems(store, query, point, result, keep));
+  for (const Item& item : items)
+    visit({keys.data() + bounds[item.place], keys.data() + bounds[item.place + 1]}, item.state);
+  return absl::OkStatus();
 }
 
 absl::StatusOr<RangeResult> Store::RangeAt(const RangeQuery& query, const WriteTxn* txn,
@@ -373,9 +429,14 @@ absl::StatusOr<RangeResult> Store::RangeAt(const RangeQuery& query, const WriteT
     RETURN_IF_ERROR(RangeInOrder(*this, query, point, field, out, &result));
     return result;
   }
+  if (ListsKeys(query)) {
+    RETURN_IF_ERROR(VisitSortedKeys(*this, query, point, &result, [&](auto key, const auto& found) {
+      AppendKeyOnly(field, key, found, out);
+    }));
+    return result;
+  }
   ASSIGN_OR_RETURN(const auto records, SortedRecords(*this, query, point, &result));
-  for (const std::string_view stored : records)
-    RETURN_IF_ERROR(AppendRecord(query, stored, field, out));
+  RETURN_IF_ERROR(AppendRecords(query, point, records, field, out));
   return result;
 }
 

@@ -28,8 +28,8 @@ constexpr size_t kHistoryBytes = 1u << 20;
 // Pairs of event and watcher after which a slice of history ends: where many watch the same keys,
 // their stream is full after the first few, and what was matched for the others was in vain.
 constexpr size_t kHistoryMatches = 8192;
-// Of the index, under its lock, for a slice of a cohort that watches single keys.
-constexpr size_t kHistoryLookups = 4096;
+// Keys and changes in the index, under its lock, for a slice of a cohort that watches few keys.
+constexpr size_t kHistoryLookups = 8192;
 
 }  // namespace
 
@@ -38,24 +38,18 @@ struct WatchCohort {
   std::vector<Watcher*> members;
   IntervalTree<Watcher*> tree;
   size_t prev_kv = 0;  // members that want previous values
-  size_t ranges = 0;   // members that watch more than one key
-  bool dense = false;  // its keys have changed too often to look each change up
+  bool dense = false;  // it has too many keys or changes to look each one up
 
   // The revisions up to `up_to` that change a member's key, ascending. Nothing if only a scan of
   // the history can tell.
   std::optional<std::vector<int64_t>> RevisionsIn(const KeyIndex& index, int64_t up_to) {
-    if (ranges > 0 || dense || members.size() > kHistoryLookups) return std::nullopt;
     std::vector<int64_t> found;
-    for (const Watcher* const watcher : members) {
-      for (int64_t at = up_to; at >= next;) {
-        const std::optional<Change> change = index.Newest(watcher->spec_.key, at);
-        if (!change.has_value() || change->revision.main < next) break;
-        found.push_back(change->revision.main);
-        at = found.back() - 1;
-        dense = found.size() > kHistoryLookups;
-        if (dense) return std::nullopt;
-      }
-    }
+    size_t steps = kHistoryLookups;
+    dense = dense || !std::ranges::all_of(members, [&](const Watcher* watcher) {
+              const WatchSpec& spec = watcher->spec_;
+              return index.FindChanges(spec.key, spec.range_end, next, up_to, &steps, &found);
+            });
+    if (dense) return std::nullopt;
     std::ranges::sort(found);
     found.erase(std::unique(found.begin(), found.end()), found.end());
     return found;
@@ -68,7 +62,6 @@ struct WatchCohort {
     watcher->interval_ = tree.Add(watcher->spec_.key, watcher->spec_.range_end, watcher);
     members.push_back(watcher);
     if (watcher->spec_.prev_kv) ++prev_kv;
-    if (!watcher->spec_.range_end.empty()) ++ranges;
   }
   void Remove(Watcher* watcher) {
     tree.Remove(watcher->interval_);
@@ -76,7 +69,6 @@ struct WatchCohort {
     members[watcher->cohort_slot_] = members.back();
     members.pop_back();
     if (watcher->spec_.prev_kv) --prev_kv;
-    if (!watcher->spec_.range_end.empty()) --ranges;
     watcher->cohort_ = nullptr;
   }
 };

@@ -203,6 +203,8 @@ absl::StatusOr<int64_t> WriteTxn::DeleteRange(std::string_view key, std::string_
     RETURN_IF_ERROR(Tombstone(key, state, previous, field));
     return 1;
   }
+  if (previous != nullptr)
+    RETURN_IF_ERROR(Range({.key = key, .range_end = range_end}, previous, field).status());
   int64_t deleted = 0;
   std::string from(key);
   std::vector<std::pair<std::string, KeyState>> found;
@@ -230,7 +232,7 @@ absl::StatusOr<int64_t> WriteTxn::DeleteRange(std::string_view key, std::string_
     const int64_t end_sub = std::exchange(sub_, first_sub);
     for (const auto& [k, state] : found) {
       ++sub_;
-      RETURN_IF_ERROR(Tombstone(k, state, previous, field));
+      RETURN_IF_ERROR(Tombstone(k, state, nullptr, field));
     }
     CHECK_OP(sub_, ==, end_sub);
     deleted += static_cast<int64_t>(found.size());

@@ -2,6 +2,7 @@
 
 #include <algorithm>
 #include <optional>
+#include <utility>
 #include <vector>
 
 #include "base/check.h"
@@ -98,20 +99,32 @@ class ReadSource final : public CompareSource {
   ReadSource(const mvcc::Store& store, int64_t revision) : store_(store), revision_(revision) {}
   absl::Status Visit(std::string_view key, std::string_view range_end, bool want_value,
                      absl::FunctionRef<bool(const mvcc::KeyValue&)> visit) override {
+    const mvcc::RangeQuery query{
+        .key = key, .range_end = range_end, .revision = revision_, .keys_only = !want_value};
     std::string found;
-    const auto result = store_.Range(
-        {.key = key, .range_end = range_end, .revision = revision_, .keys_only = !want_value},
-        &found);
-    RETURN_IF_ERROR(result.status());
-    wire::Reader r(found);
-    while (r.Next()) {
-      ASSIGN_OR_RETURN(const mvcc::KeyValue kv, mvcc::DecodeKeyValue(r.bytes()));
-      if (!visit(kv)) break;
+    if (range_end.empty()) {
+      RETURN_IF_ERROR(store_.Range(query, &found).status());
+      return VisitEncoded(found, visit).status();
     }
-    return absl::OkStatus();
+    constexpr uint64_t kPieceBytes = 64 << 10;
+    ASSIGN_OR_RETURN(const auto cursor, mvcc::RangeCursor::Open(store_, query));
+    for (;; found.clear()) {
+      ASSIGN_OR_RETURN(const auto chunk, cursor->Next(SIZE_MAX, kPieceBytes, &found));
+      ASSIGN_OR_RETURN(const bool wants_more, VisitEncoded(found, visit));
+      if (chunk.done || !wants_more) return absl::OkStatus();
+    }
   }
 
  private:
+  static absl::StatusOr<bool> VisitEncoded(std::string_view kvs,
+                                           absl::FunctionRef<bool(const mvcc::KeyValue&)> visit) {
+    for (wire::Reader r(kvs); r.Next();) {
+      ASSIGN_OR_RETURN(const mvcc::KeyValue kv, mvcc::DecodeKeyValue(r.bytes()));
+      if (!visit(kv)) return false;
+    }
+    return true;
+  }
+
   const mvcc::Store& store_;
   const int64_t revision_;
 };
@@ -291,15 +304,18 @@ class Executor {
     const bool succeeded = path_[position_++];
     wire::AppendNonZero(out, kTxnSucceeded, succeeded ? 1 : 0);
     for (const OpView& op : succeeded ? request.success : request.failure) {
-      std::string response;
+      // Written in place, since it may be large. Its head goes in front once its size is known.
+      const size_t begin = out->size();
       uint32_t field = 0;
-      RETURN_IF_ERROR(RunOp(op, &response, &field));
-      if (given_up_) continue;
-      if (field == 0) {
+      RETURN_IF_ERROR(RunOp(op, out, &field));
+      if (given_up_) {
+        out->resize(begin);
+      } else if (field == 0) {
         wire::AppendBytes(out, kTxnResponses, "");
       } else {
-        AppendOpHead(field, response.size(), out);
-        out->append(response);
+        std::string head;
+        AppendOpHead(field, out->size() - begin, &head);
+        out->insert(begin, head);
       }
     }
     return absl::OkStatus();
@@ -310,10 +326,11 @@ class Executor {
     if (const auto* range = std::get_if<RangeView>(&op)) {
       if (given_up_) return absl::OkStatus();
       *field = kOpRange;
+      const size_t begin = response->size();
       AppendHeader(txn_.header_revision(), response);
       ASSIGN_OR_RETURN(const mvcc::RangeResult result, txn_.Range(range->query, response));
       AppendRangeTail(result, response);
-      range_bytes_ += response->size();
+      range_bytes_ += response->size() - begin;
       given_up_ = range_bytes_ > range_bytes_max_;
     } else if (const auto* put = std::get_if<PutView>(&op)) {
       *field = kOpPut;
@@ -438,8 +455,9 @@ absl::StatusOr<Outcome> ApplyDeleteRange(mvcc::Store& store, const DeleteRangeVi
   Outcome outcome;
   outcome.revision = txn.End();
   RETURN_IF_ERROR(deleted.status());
-  wire::AppendNonZero(&outcome.body, kDeleteCount, static_cast<uint64_t>(*deleted));
-  outcome.body.append(previous);
+  std::string count;
+  wire::AppendNonZero(&count, kDeleteCount, static_cast<uint64_t>(*deleted));
+  outcome.body = std::move(previous.insert(0, count));
   return outcome;
 }
 
