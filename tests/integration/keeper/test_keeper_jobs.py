@@ -432,6 +432,63 @@ def test_a_cluster_that_was_left_out_is_not_taken_for_done_when_a_later_one_is_u
     assert not set(keys_of(prod) + keys_of(other)) & set(loot) and len(list(operator.folder.glob("recovery-kit*"))) == 2
 
 
+def after_theft(operator, plane, kit=None):
+    return job(operator, plane, "keys", "rotate", "--stolen", "--yes", "-o", "json", kit=kit)
+
+
+@pytest.mark.slow
+def test_a_cluster_that_was_left_out_gets_the_keys_of_the_newest_kit(new_plane, operator):
+    prod, other = two_clusters(new_plane, operator)
+    second, third = (operator.folder / f"recovery-kit-{number}" for number in (2, 3))
+    with a_locked_host(operator, prod):
+        assert operator.run(*after_theft(operator, prod)).returncode == UNSAFE
+    assert operator.run(*after_theft(operator, prod, second)).returncode == KEY
+
+    loot, away = keys_of(prod), third.rename(operator.folder / "away")
+    done = operator.run(*after_theft(operator, prod))
+    assert done.returncode == KEY and f"{second} was replaced" in done.stderr and keys_of(prod) == loot and not third.exists()
+    away.rename(third)
+
+    done = operator.run(*after_theft(operator, prod))
+    assert done.returncode == 0 and json.loads(done.stdout)["recovery_kit"] == str(third) and "void" not in done.stderr
+    secret = prod.put("/after-both")
+    prod.members[0].sh(f"{ON_HOST} backup")
+    assert value(operator, "prod", "/after-both", secret, f"--kit={second}", "--trust-any-signer") == ""
+    assert value(operator, "prod", "/after-both", secret, f"--kit={third}") == "x"
+    assert operator.run("verify", "--all", "--deep", f"--kit={third}").stderr == ""
+
+
+@pytest.mark.slow
+def test_the_new_kit_finds_a_cluster_that_moved_while_it_was_left_out(new_plane, operator):
+    prod, _ = two_clusters(new_plane, operator)
+    with a_locked_host(operator, prod):
+        assert operator.run(*after_theft(operator, prod)).returncode == UNSAFE
+    operator.ok(*job(operator, prod, "store", "move", "prod", *move_words(operator)[2:], "--yes"))
+    kit = json.loads(operator.ok(*after_theft(operator, prod)))["recovery_kit"]
+    revision = prod.put("/moved")
+    prod.members[0].sh(f"{ON_HOST} backup")
+    for one in (kit, f"{operator.kit}-2"):
+        assert value(operator, "prod", "/moved", revision, f"--kit={one}") == "x"
+    assert operator.run("verify", "--all", "--deep", f"--kit={kit}").stderr == ""
+
+
+@pytest.mark.slow
+def test_the_backups_made_under_a_lost_kit_stay_trusted_in_every_cluster(new_plane, operator):
+    prod, other = two_clusters(new_plane, operator)
+    operator.ok(*after_theft(operator, prod))
+    meanwhile = other.put("/meanwhile")
+    other.members[0].sh(f"{ON_HOST} backup")
+
+    before = set_up_of(prod.members[0])
+    assert operator.run(*job(operator, prod, "keys", "rotate", "--yes")).returncode == KEY
+    assert set_up_of(prod.members[0]) == before
+
+    (operator.folder / "recovery-kit-2").unlink()
+    kit = "--kit=" + json.loads(operator.ok(*after_theft(operator, prod)))["recovery_kit"]
+    operator.ok("verify", "--all", "--deep", kit)
+    assert value(operator, "search", "/meanwhile", meanwhile, kit) == "x"
+
+
 @pytest.mark.slow
 def test_a_wrong_flag_or_a_second_run_after_a_theft_changes_no_cluster(new_plane, operator):
     prod, other = two_clusters(new_plane, operator)

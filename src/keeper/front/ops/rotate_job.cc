@@ -8,6 +8,7 @@
 #include "base/status.h"
 #include "base/time_text.h"
 #include "engine/remote.h"
+#include "ops/recover_keys.h"
 #include "provision/keeper_steps.h"
 #include "repository/signature_lists.h"
 #include "text/escape.h"
@@ -53,6 +54,7 @@ class RotationPlanner {
                     const std::vector<engine::Node>& keepers, engine::Plan* plan) {
     const std::string& cluster = context.cluster.name;
     ASSIGN_OR_RETURN(const config::Kit given, ReadKit(context.env.files, context.kit));
+    if (why_ != Renewal::kStolen && given.signing) RETURN_IF_ERROR(CheckKitIsNotStolen(context));
     const auto knows_kit = [&](const engine::Node& node) {
       return node.keeper->kit_signer == given.Signer();
     };

@@ -5,6 +5,7 @@
 #include <algorithm>
 #include <map>
 #include <optional>
+#include <ranges>
 #include <set>
 #include <utility>
 
@@ -97,10 +98,14 @@ std::string KitFingerprint(const config::Kit& kit, Renewal why) {
                      base::DigestToHex(base::Sha256(keys)).substr(0, 16));
 }
 
+struct KitInFolder {
+  std::string path;
+  config::Kit kit;
+};
+
 // The newest kit in the folder with that mark. Other files there need not be kits.
-std::optional<std::pair<std::string, config::Kit>> KitThatReplaces(base::Files& files,
-                                                                   const std::string& folder,
-                                                                   const std::string& mark) {
+std::optional<KitInFolder> KitThatReplaces(base::Files& files, const std::string& folder,
+                                           const std::string& mark) {
   std::vector<std::string> names = files.List(folder).value_or(std::vector<std::string>());
   std::erase_if(names, [](const std::string& name) { return !name.starts_with("recovery-kit"); });
   std::ranges::sort(names, std::ranges::greater(),
@@ -108,7 +113,8 @@ std::optional<std::pair<std::string, config::Kit>> KitThatReplaces(base::Files& 
   for (const std::string& name : names) {
     const std::string path = base::JoinPath(folder, name);
     const absl::StatusOr<config::Kit> kit = ReadKit(files, path);
-    if (kit.ok() && kit->signing.has_value() && kit->replaces == mark) return std::pair(path, *kit);
+    if (kit.ok() && kit->signing.has_value() && kit->replaces == mark)
+      return KitInFolder{path, *kit};
   }
   return std::nullopt;
 }
@@ -131,33 +137,36 @@ class Rotation {
     for (const config::Cluster& cluster : config_.clusters) {
       if (NeedsNewKit()) keepers_.try_emplace(cluster.name);
     }
-    auto earlier = NeedsNewKit()
-                       ? KitThatReplaces(context_.env.files, Folder(), KitFingerprint(old_, why_))
-                       : std::nullopt;
-    if (earlier.has_value() && IsVoid(earlier->second)) earlier.reset();
-    if (earlier.has_value()) {
-      const OpenedKit next = OpenedAs(earlier->first, earlier->second, config_);
+    std::optional<KitInFolder> earlier = NeedsNewKit() ? SuccessorOf(old_) : std::nullopt;
+    while (earlier.has_value() && why_ == Renewal::kStolen) {
       // The old kit was given for another theft, so the one that has replaced it goes too.
-      if (why_ == Renewal::kStolen && IsFinished(next, earlier->second)) {
+      if (IsFinished(*earlier)) {
+        const OpenedKit next = OpenedAs(earlier->path, earlier->kit, config_);
         const Context of_next =
             next.ContextOf(context_.env, context_.cluster.name, context_.messages);
-        return Rotation(of_next, why_, earlier->second, keepers_, busy_).Begin();
+        return Rotation(of_next, why_, earlier->kit, keepers_, busy_).Begin();
       }
+      // A cluster that was left out must not get the keys of a kit that was stolen since.
+      std::optional<KitInFolder> later = SuccessorOf(earlier->kit);
+      if (!later.has_value()) {
+        RETURN_IF_ERROR(CheckStillInUse(*earlier));
+        break;
+      }
+      passed_.push_back(*std::exchange(earlier, std::move(later)));
     }
     for (const auto& [name, keepers] : keepers_) {
       if (busy_.contains(name)) {
         RETURN_IF_ERROR(LeaveOut(name, busy_.at(name)));
         continue;
       }
-      auto former = FindFormerKeys(ContextFor(context_, config_, *config_.FindCluster(name)), old_,
-                                   why_, keepers);
+      auto former = FormerKeysOf(name, earlier);
       if (!former.ok()) RETURN_IF_ERROR(LeaveOut(name, former.status()));
       if (former.ok()) former_[name] = *std::move(former);
     }
 
-    kit_ = earlier.has_value() ? earlier->second : NextKit();
-    std::string path = earlier.has_value() ? earlier->first : context_.kit;
-    if (!earlier.has_value() && (NeedsNewKit() || HasNewCluster())) {
+    kit_ = earlier.has_value() ? WithMovesOfLeftOut(*earlier) : NextKit();
+    std::string path = earlier.has_value() ? earlier->path : context_.kit;
+    if (earlier.has_value() ? !moved_.empty() : NeedsNewKit() || HasNewCluster()) {
       const auto written = WriteKit(context_.env, Folder(), kit_);
       if (!written.ok()) return WithExit(kUsage, written.status());
       path = *written;
@@ -225,14 +234,65 @@ class Rotation {
     });
   }
 
+  std::optional<KitInFolder> SuccessorOf(const config::Kit& kit) const {
+    auto next = KitThatReplaces(context_.env.files, Folder(), KitFingerprint(kit, why_));
+    return next.has_value() && IsVoid(next->kit) ? std::nullopt : next;
+  }
+
+  // Nothing also if the stores cannot be read, which FindFormerKeys reports.
+  std::optional<repository::KitRecord> RecordOf(const KitInFolder& one,
+                                                const std::string& name) const {
+    const OpenedKit opened = OpenedAs(one.path, one.kit, config_);
+    const Context context = opened.ContextOf(context_.env, name, context_.messages);
+    auto authority = Authority::Begin(context, one.kit);
+    if (!authority.ok() || authority->is_new()) return std::nullopt;
+    return authority->record();
+  }
+
   // False while the stores of a cluster do not tell.
-  bool IsFinished(const OpenedKit& next, const config::Kit& kit) const {
+  bool IsFinished(const KitInFolder& next) const {
+    return std::ranges::all_of(keepers_, [&](const auto& one) {
+      const auto record = RecordOf(next, one.first);
+      return record.has_value() && record->revoking.empty();
+    });
+  }
+
+  absl::Status CheckStillInUse(const KitInFolder& next) const {
     for (const auto& [name, keepers] : keepers_) {
-      auto authority = Authority::Begin(next.ContextOf(context_.env, name, context_.messages), kit);
-      if (!authority.ok() || authority->is_new() || !authority->record().revoking.empty())
-        return false;
+      const auto record = RecordOf(next, name);
+      if (!record.has_value() || !record->kit_replaced) continue;
+      return Failure(kKey, fmt::format("{0} was replaced too: put the newest kit beside it. If "
+                                       "that is lost, first run this command with {0}",
+                                       next.path));
     }
-    return true;
+    return absl::OkStatus();
+  }
+
+  absl::StatusOr<FormerKeys> FormerKeysOf(const std::string& name,
+                                          const std::optional<KitInFolder>& earlier) const {
+    // Only that kit knows which of the cluster's keys it has revoked and endorsed.
+    for (const KitInFolder& one : passed_ | std::views::reverse) {
+      if (!earlier.has_value() || RecordOf(*earlier, name) || !RecordOf(one, name)) continue;
+      return Failure(kKey, fmt::format("`{}` has the keys of {}: run this command with that kit",
+                                       name, one.path));
+    }
+    ASSIGN_OR_RETURN(FormerKeys former,
+                     FindFormerKeys(ContextFor(context_, config_, *config_.FindCluster(name)), old_,
+                                    why_, keepers_.at(name)));
+    for (const KitInFolder& one : passed_) former.later_kits.erase(one.kit.Signer());
+    return former;
+  }
+
+  // The new kit has no record in the store that such a cluster has left, and so cannot follow.
+  config::Kit WithMovesOfLeftOut(const KitInFolder& earlier) {
+    config::Kit kit = earlier.kit;
+    for (const auto& [name, former] : former_) {
+      const config::KitCluster* const listed = kit.FindCluster(name);
+      if (listed == nullptr || listed->stores == former.stores || RecordOf(earlier, name)) continue;
+      ClusterOfKit(name, &kit).stores = former.stores;
+      moved_.insert(name);
+    }
+    return kit;
   }
 
   config::Kit NextKit() const {
@@ -271,7 +331,12 @@ class Rotation {
       record.successor = former.successor;
       record.moving_from = former.moving_from;
     }
-    if (is_new || why_ != Renewal::kStolen) RETURN_IF_ERROR(CarryTrustOver(authority, former));
+    // The run of another cluster has begun this one without its keepers, which may have the keys of
+    // a void kit.
+    const bool has_more = !record.revoking.empty() &&
+                          !std::ranges::includes(record.revoking, ToRevoke(record, former));
+    if (is_new || why_ != Renewal::kStolen || has_more)
+      RETURN_IF_ERROR(CarryTrustOver(authority, former));
     // That tells them that they are void, also if no keeper has got their keys.
     if (is_new) record.revoked.insert(former.later_kits.begin(), former.later_kits.end());
 
@@ -291,9 +356,19 @@ class Rotation {
     RETURN_IF_ERROR(authority.Keep(identities));
     const std::vector<StoreLocation> stores = record.StoresOf(name);
     RETURN_IF_ERROR(authority.Save());
-    // The clusters that are not rotated must tell of one that is new to the kit.
-    if (is_new && !NeedsNewKit()) AnnounceCluster(context, kit_, {.name = name, .stores = stores});
+    // The other clusters must tell of one that the kit lacks, or has in another store.
+    if (is_new && (!NeedsNewKit() || moved_.contains(name)))
+      AnnounceCluster(context, kit_, {.name = name, .stores = stores});
     return absl::OkStatus();
+  }
+
+  std::set<std::string> ToRevoke(const repository::KitRecord& record,
+                                 const FormerKeys& former) const {
+    std::set<std::string> signers;
+    for (const auto& [signer, host] : former.signers) {
+      if (signer != kit_.Signer() && !record.signers.contains(signer)) signers.insert(signer);
+    }
+    return signers;
   }
 
   absl::Status CarryTrustOver(Authority& authority, const FormerKeys& former) const {
@@ -303,7 +378,7 @@ class Rotation {
                                       former.replaced_recipients.end());
     vault::SignatureMarks marks = former.listed;
     if (why_ == Renewal::kStolen) {
-      for (const auto& [signer, host] : former.signers) record.revoking.insert(signer);
+      record.revoking.merge(ToRevoke(record, former));
       record.revoked.insert(record.revoking.begin(), record.revoking.end());
       ASSIGN_OR_RETURN(vault::SignatureMarks existing,
                        repository::CollectSignatures(authority.folders(), record.revoking));
@@ -425,6 +500,8 @@ class Rotation {
   config::Config config_;  // with the old kit, and the keepers' stores
   std::map<std::string, FormerKeys> former_;
   std::map<std::string, std::string> left_out_;  // why, by cluster
+  std::vector<KitInFolder> passed_;              // made from the old kit, and replaced since
+  std::set<std::string> moved_;                  // the clusters that left their store meanwhile
   config::Kit kit_;                              // from here on
   std::map<std::string, vault::Identity> new_identities_;
 };
