@@ -268,6 +268,7 @@ void Scenario::RunFrozenLeader() {
     world_.RunFor(seconds(1));
   }
   if (cluster_.oracle().term() != term) return world_.Fail("a short pause causes an election");
+  world_.RunFor(seconds(10));  // until the followers have forgotten the pauses
 
   if (world_.OneIn(2)) {
     leader->process()->Pause(seconds(3));

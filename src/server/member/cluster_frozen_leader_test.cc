@@ -138,6 +138,22 @@ TEST_F(FrozenLeaderTest, ADistantLeaderGetsTenRoundTrips) {
   EXPECT_GT(TimeToReplace(Write), kBelowTimeout);
 }
 
+TEST_F(FrozenLeaderTest, ALeaderThatWasSlowLatelyMayBeSlowerStill) {
+  Start();
+  Node& leader = Leader();
+  Node& follower = Follower();
+  for (const int pause_ms : {150, 450}) {
+    Freeze(leader);
+    const Result put = BeginPut(follower, "k");
+    Run(milliseconds(pause_ms));
+    Freeze(leader, false);
+    EXPECT_OK(Await(put).status);
+    EXPECT_FALSE(HasSuccessor(leader));
+  }
+  Run(std::chrono::seconds(11));
+  EXPECT_THAT(TimeToReplace(Write), IsBetween(250, 310));
+}
+
 TEST_F(FrozenLeaderTest, EachQuickReturnDoublesTheThresholdForAnHour) {
   Start();
   Node& first = Leader();

@@ -12,6 +12,9 @@ namespace {
 constexpr base::Duration kWaitBeforeProbe = std::chrono::milliseconds(100);
 constexpr base::Duration kSilenceThreshold = std::chrono::milliseconds(250);
 constexpr int kSilentRoundTripsMin = 10;
+// An overloaded leader falls silent now and then, for times that vary widely.
+constexpr int kSilentWaitsMin = 4;
+constexpr base::Duration kWaitRememberedFor = std::chrono::seconds(10);
 constexpr base::Duration kThresholdRaisedFor = std::chrono::hours(1);
 constexpr base::Duration kProbeCheckInterval = std::chrono::milliseconds(25);
 // A longer time between two checks is a stall of this member, which the leader may share.
@@ -37,6 +40,7 @@ void LeaderProbe::OnMessage(const raft::Message& message, base::Duration arrived
 
 void LeaderProbe::OnHeard(raft::NodeId from, base::Duration at) {
   if (from == leader_) {
+    NoteWait(at);
     heard_ = std::max(heard_, at);
     doubt_ = {};
   }
@@ -48,6 +52,14 @@ void LeaderProbe::OnHeard(raft::NodeId from, base::Duration at) {
   LOG_WARN("the silent leader is back; waiting longer before an early election for an hour",
            {"leader-member-id", base::IdToHex(from)},
            {"threshold", base::DurationText(raised_threshold_)});
+}
+
+void LeaderProbe::NoteWait(base::Duration until) {
+  if (kSilentWaitsMin * (until - heard_) <= kSilenceThreshold) return;  // spares the search
+  const base::Duration since = std::max(heard_, context_.oldest_call());
+  if (since >= until || (until < slowest_until_ && until - since < slowest_)) return;
+  slowest_ = until - since;
+  slowest_until_ = until + kWaitRememberedFor;
 }
 
 base::Duration LeaderProbe::Threshold(base::Duration now) const {
@@ -111,7 +123,9 @@ void LeaderProbe::ProbeIfDue(base::Duration now) {
   const auto view = context_.state.membership().view();
   const cluster::Member* const leader = view->Find(leader_);
   if (leader == nullptr || !facts.round_trip.has_value()) return;
-  const base::Duration silence = std::max(Threshold(now), kSilentRoundTripsMin * *facts.round_trip);
+  const base::Duration silence =
+      std::max({Threshold(now), kSilentRoundTripsMin * *facts.round_trip,
+                now < slowest_until_ ? kSilentWaitsMin * slowest_ : base::Duration::zero()});
   const base::Duration timeout = context_.options.election_timeout();
   if (silence >= timeout) return;
 

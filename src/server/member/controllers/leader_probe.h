@@ -3,6 +3,7 @@
 //   a call has waited 100 ms, and the leader is silent   probe its peer port; warn the other voters
 //   a voter warns, and the leader is silent              probe it too
 //   250 ms and ten round trips of silence                tell the voters, unless this loop stalled
+//   a call has lately waited long for the leader         be four times as patient
 //   a quorum has said so, this member included           give the leader up
 //   it is back within an election timeout                be twice as patient for an hour
 //
@@ -55,6 +56,7 @@ class LeaderProbe final : public Controller {
   void Judge(Probe& probe, const std::vector<raft::NodeId>& voters, base::Duration now);
   void Tell(const std::vector<raft::NodeId>& voters, Notice notice);
   void OnHeard(raft::NodeId from, base::Duration at);
+  void NoteWait(base::Duration until);
   base::Duration Threshold(base::Duration now) const;
   peer::PeerFacts LeaderFacts() const;
 
@@ -65,6 +67,10 @@ class LeaderProbe final : public Controller {
   base::Duration heard_{};
   Doubt doubt_;
   uint64_t checks_ = 0;  // only the one that was scheduled last runs
+
+  // The longest that a call has lately waited for any sign of a leader.
+  base::Duration slowest_{};
+  base::Duration slowest_until_ = base::Duration::min();
 
   raft::NodeId given_up_ = raft::kNoNode;
   base::Duration given_up_at_{};
