@@ -442,11 +442,15 @@ def test_a_cluster_that_was_left_out_gets_the_keys_of_the_newest_kit(new_plane, 
     second, third = (operator.folder / f"recovery-kit-{number}" for number in (2, 3))
     with a_locked_host(operator, prod):
         assert operator.run(*after_theft(operator, prod)).returncode == UNSAFE
-    assert operator.run(*after_theft(operator, prod, second)).returncode == KEY
+    assert "use the earlier kit" in operator.run("status", "prod", f"--kit={second}").stderr
+    done = operator.run(*after_theft(operator, prod, second))
+    assert done.returncode == KEY and "use the earlier kit" in done.stderr.splitlines()[-1]
 
     loot, away = keys_of(prod), third.rename(operator.folder / "away")
+    before = set_up_of(prod.members[0])
     done = operator.run(*after_theft(operator, prod))
     assert done.returncode == KEY and f"{second} was replaced" in done.stderr and keys_of(prod) == loot and not third.exists()
+    assert set_up_of(prod.members[0]) == before and "[1/" not in done.stdout + done.stderr
     away.rename(third)
 
     done = operator.run(*after_theft(operator, prod))

@@ -265,6 +265,8 @@ def test_a_second_operator_is_refused_and_three_clusters_share_one_kit(new_plane
     kit = operator.kit.read_bytes()
 
     assert "another --name" in operator.refusal(UNSAFE, ops, name="trade")
+    elsewhere = ["--store=s3://backups/elsewhere", operator.stores[1]]
+    assert "`trade` already, in s3://backups/fleet" in operator.refusal(UNSAFE, ops, name="trade", stores=elsewhere)
     (ops.folder / "store/.registry").mkdir()
     (ops.folder / "store/.registry/registry.test_etcd:1").write_bytes(release.image("registry.test/etcd:1"))
     (operator.folder / "profiles").touch(mode=0o600)

@@ -11,7 +11,10 @@
 #include "base/status.h"
 #include "maintenance/import.h"
 #include "ops/command_target.h"
+#include "ops/former_keys.h"
+#include "ops/kit.h"
 #include "ops/put_back.h"
+#include "repository/kit_record.h"
 #include "repository/store_contents.h"
 #include "text/format.h"
 
@@ -51,6 +54,18 @@ void WarnOfStoreProblems(const Context& context, const Backups& backups) {
   }
 }
 
+// Whether `keys rotate --stolen` has written the kit, and has not come to this cluster.
+bool IsLeftOutOfKit(const Context& context) {
+  // It is empty for a kit that was replaced since.
+  if (context.config.kit_file.empty()) return false;
+  const absl::StatusOr<config::Kit> kit = ReadKit(context.env.files, context.kit);
+  if (!kit.ok() || !kit->signing.has_value() || !kit->replaces.starts_with(kStolenMark))
+    return false;
+  repository::KitFolders folders(Backups::Of(context.env, context.config, context.cluster));
+  const auto record = repository::ReadKitRecord(folders, kit->signing->verifying_key());
+  return record.ok() && !record->has_value();
+}
+
 }  // namespace
 
 absl::StatusOr<Backups> OpenBackups(const Context& context, Purpose purpose) {
@@ -64,10 +79,13 @@ absl::StatusOr<Backups> OpenBackups(const Context& context, Purpose purpose) {
                      .cancelled = context.cancelled}));
   if (!context.kit.empty() && backups.catalog().untrusted_signer &&
       backups.inventory().objects.empty()) {
-    return Failure(kKey, fmt::format("no backup of `{}` in the stores has a signer of {}: it is "
-                                     "another cluster's kit, or out of date; use the newest kit "
-                                     "of this cluster",
-                                     context.cluster.name, context.kit));
+    const char* const advice =
+        IsLeftOutOfKit(context)
+            ? "the cluster may still have the keys from before a theft; use the earlier kit, and "
+              "run `engram-keeper keys rotate --stolen` with that"
+            : "it is another cluster's kit, or out of date; use the newest kit of this cluster";
+    return Failure(kKey, fmt::format("no backup of `{}` in the stores has a signer of {}: {}",
+                                     context.cluster.name, context.kit, advice));
   }
   if (context.cluster.name.ends_with(maintenance::ImportedName(""))) {
     maintenance::OrderImportsByTime(&backups.catalog().inventory);

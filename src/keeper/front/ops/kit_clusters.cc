@@ -25,6 +25,7 @@ struct Addition {
   bool is_new_kit = false;
   OpenedKit opened;                     // has the cluster
   std::vector<StoreLocation> portable;  // the stores that were given
+  std::vector<config::Store> earlier;   // in which the kit finds a cluster of that name already
 };
 
 absl::StatusOr<Addition> PrepareAddition(repository::Environment env, const std::string& path,
@@ -49,6 +50,10 @@ absl::StatusOr<Addition> PrepareAddition(repository::Environment env, const std:
     ASSIGN_OR_RETURN(config, ConfigOfKitAsItIs(env, request));
     if (config.kit_file.empty())
       return Failure(kKey, path + " was replaced by `keys rotate --stolen`: use the new kit");
+    if (const config::Cluster* const namesake = config.FindCluster(name)) {
+      for (const std::string& store : namesake->stores)
+        addition.earlier.push_back(*config.FindStore(store));
+    }
   }
 
   std::vector<std::string> names;
@@ -107,12 +112,36 @@ absl::Status CheckStoreIsFree(const Context& context, const Addition& addition,
                            addition.is_new_kit ? "a new kit" : context.kit, name, where.location));
 }
 
+// The kit would take the backups of two clusters for those of one, or lose sight of the first.
+absl::Status CheckNameIsFree(const Context& context, const Addition& addition) {
+  const std::string& name = context.cluster.name;
+  const auto is_given = [&](const config::Store& store) {
+    return std::ranges::count(addition.portable, config::PortableLocation(store)) > 0;
+  };
+  if (addition.earlier.empty() || std::ranges::any_of(addition.earlier, is_given))
+    return absl::OkStatus();
+  ASSIGN_OR_RETURN(const Authority authority, Authority::Begin(context, addition.kit));
+  if (!authority.is_new()) return absl::OkStatus();
+  for (const config::Store& store : addition.earlier) {
+    // A run that failed has left no backups. Only a bucket tells: a folder may be the nodes'.
+    if (store.type == config::Store::Type::kS3) {
+      const auto held = repository::ClustersIn(context.env, store);
+      if (held.ok() && std::ranges::count(*held, name) == 0) continue;
+    }
+    return Failure(kUnsafe,
+                   fmt::format("{} has a cluster `{}` already, in {}. For another cluster, give "
+                               "another --name; for the same one, give that store",
+                               context.kit, name, config::PortableLocation(store).location));
+  }
+  return absl::OkStatus();
+}
+
 absl::Status CheckAddition(repository::Environment env, const Addition& addition,
                            const std::string& name, Messages& messages) {
   const Context context = addition.opened.ContextOf(env, name, messages);
   for (const std::string& store : context.cluster.stores)
     RETURN_IF_ERROR(CheckStoreIsFree(context, addition, *context.config.FindStore(store)));
-  return absl::OkStatus();
+  return CheckNameIsFree(context, addition);
 }
 
 }  // namespace

@@ -225,6 +225,8 @@ absl::StatusOr<KeepersResult> RotateKeys(const std::vector<Context>& clusters,
                 .plan = std::bind_front(&RotationPlanner::Plan, &planner),
                 .continues = std::bind_front(&RotationPlanner::Continues, &planner)};
   if (why == Renewal::kStolen) {
+    if (!clusters.empty() && !clusters.front().kit.empty())
+      RETURN_IF_ERROR(CheckLaterKits(clusters.front()));
     job.leave_alone = std::bind_front(&RotationPlanner::LeaveAlone, &planner);
     job.summary_without_hosts =
         "no host is left. Its keys are revoked, and the backups made so far stay trusted.";

@@ -130,30 +130,18 @@ class Rotation {
         busy_(busy),
         config_(context.config) {}
 
+  absl::Status CheckLaterKits() {
+    ASSIGN_OR_RETURN(const EarlierRun run, FindEarlierRun());
+    return run.is_finished ? After(*run.kit, &Rotation::CheckLaterKits) : absl::OkStatus();
+  }
+
   absl::StatusOr<OpenedKit> Begin() {
     for (const auto& [name, keepers] : keepers_)
       RETURN_IF_ERROR(AddStoresOfKeepers(context_.env.files, name, keepers, &config_));
     for (const auto& [name, keepers] : keepers_) RETURN_IF_ERROR(CheckNoKeeperGains(name));
-    for (const config::Cluster& cluster : config_.clusters) {
-      if (NeedsNewKit()) keepers_.try_emplace(cluster.name);
-    }
-    std::optional<KitInFolder> earlier = NeedsNewKit() ? SuccessorOf(old_) : std::nullopt;
-    while (earlier.has_value() && why_ == Renewal::kStolen) {
-      // The old kit was given for another theft, so the one that has replaced it goes too.
-      if (IsFinished(*earlier)) {
-        const OpenedKit next = OpenedAs(earlier->path, earlier->kit, config_);
-        const Context of_next =
-            next.ContextOf(context_.env, context_.cluster.name, context_.messages);
-        return Rotation(of_next, why_, earlier->kit, keepers_, busy_).Begin();
-      }
-      // A cluster that was left out must not get the keys of a kit that was stolen since.
-      std::optional<KitInFolder> later = SuccessorOf(earlier->kit);
-      if (!later.has_value()) {
-        RETURN_IF_ERROR(CheckStillInUse(*earlier));
-        break;
-      }
-      passed_.push_back(*std::exchange(earlier, std::move(later)));
-    }
+    ASSIGN_OR_RETURN(const EarlierRun run, FindEarlierRun());
+    if (run.is_finished) return After(*run.kit, &Rotation::Begin);
+    const std::optional<KitInFolder>& earlier = run.kit;
     for (const auto& [name, keepers] : keepers_) {
       if (busy_.contains(name)) {
         RETURN_IF_ERROR(LeaveOut(name, busy_.at(name)));
@@ -199,6 +187,36 @@ class Rotation {
   }
 
  private:
+  struct EarlierRun {
+    std::optional<KitInFolder> kit;  // that it has written in the place of the old one
+    bool is_finished = false;        // only after a theft
+  };
+
+  absl::StatusOr<EarlierRun> FindEarlierRun() {
+    if (!NeedsNewKit()) return EarlierRun();
+    for (const config::Cluster& cluster : config_.clusters) keepers_.try_emplace(cluster.name);
+    std::optional<KitInFolder> earlier = SuccessorOf(old_);
+    while (earlier.has_value() && why_ == Renewal::kStolen) {
+      if (IsFinished(*earlier)) return EarlierRun{.kit = std::move(earlier), .is_finished = true};
+      // A cluster that was left out must not get the keys of a kit that was stolen since.
+      std::optional<KitInFolder> later = SuccessorOf(earlier->kit);
+      if (!later.has_value()) {
+        RETURN_IF_ERROR(CheckStillInUse(*earlier));
+        break;
+      }
+      passed_.push_back(*std::exchange(earlier, std::move(later)));
+    }
+    return EarlierRun{.kit = std::move(earlier)};
+  }
+
+  // The old kit was given for another theft, so the one that has replaced it goes too.
+  template <typename Result>
+  Result After(const KitInFolder& finished, Result (Rotation::*work)()) const {
+    const OpenedKit next = OpenedAs(finished.path, finished.kit, config_);
+    const Context of_next = next.ContextOf(context_.env, context_.cluster.name, context_.messages);
+    return (Rotation(of_next, why_, finished.kit, keepers_, busy_).*work)();
+  }
+
   bool NeedsNewKit() const { return why_ == Renewal::kStolen || !old_.signing.has_value(); }
   std::string Folder() const { return FolderOfKit(context_.kit); }
   bool HasNewCluster() const { return config_.clusters.size() > context_.config.clusters.size(); }
@@ -515,6 +533,12 @@ absl::StatusOr<OpenedKit> BeginRotation(const Context& context, Renewal why,
   ASSIGN_OR_RETURN(config::Kit kit, ReadKit(context.env.files, context.kit));
   ASSIGN_OR_RETURN(auto keepers, KeepersByCluster(clusters));
   return Rotation(context, why, std::move(kit), std::move(keepers), busy).Begin();
+}
+
+absl::Status CheckLaterKits(const Context& context) {
+  ASSIGN_OR_RETURN(config::Kit kit, ReadKit(context.env.files, context.kit));
+  const BusyClusters none;
+  return Rotation(context, Renewal::kStolen, std::move(kit), {}, none).CheckLaterKits();
 }
 
 absl::Status KeepsStolenKeys(const std::string& cluster, const absl::Status& why) {

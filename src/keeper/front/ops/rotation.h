@@ -38,6 +38,10 @@ absl::StatusOr<OpenedKit> BeginRotation(const Context& context, Renewal why,
                                         const std::vector<ClusterKeepers>& clusters,
                                         const BusyClusters& busy = {});
 
+// After a theft: kKey if the kits that have replaced the given one lie beside it, but the newest is
+// missing. BeginRotation checks that too; this writes nothing.
+absl::Status CheckLaterKits(const Context& context);
+
 // The error with which a command ends that has left a cluster out after a theft.
 absl::Status KeepsStolenKeys(const std::string& cluster, const absl::Status& why);
 
