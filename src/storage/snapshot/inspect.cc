@@ -2,15 +2,14 @@
 
 #include <algorithm>
 #include <future>
-#include <vector>
+#include <optional>
 
-#include "absl/container/flat_hash_map.h"
-#include "absl/container/flat_hash_set.h"
 #include "base/crc32c.h"
 #include "base/progress.h"
 #include "base/status.h"
 #include "bolt/check.h"
 #include "bolt/db.h"
+#include "snapshot/live_records.h"
 #include "snapshot/page_releaser.h"
 #include "snapshot/records.h"
 #include "snapshot/trailer.h"
@@ -105,16 +104,8 @@ absl::StatusOr<OpenedDb> OpenChecked(const std::string& path, const ReadOptions&
 absl::StatusOr<Summary> Summarize(const bolt::ReadTx& tx) {
   Summary summary;
   ASSIGN_OR_RETURN(summary.hash, HashAll(tx));
-  absl::flat_hash_set<std::string> live;
-  RETURN_IF_ERROR(ForEachRecord(tx, [&](const KeyRecord& record) {
-    summary.revision = record.revision.revision.main;
-    if (record.revision.tombstone) {
-      live.erase(std::string(record.user_key));
-    } else {
-      live.emplace(record.user_key);
-    }
-    return absl::OkStatus();
-  }));
+  ASSIGN_OR_RETURN(const LiveRecords live, LiveRecords::At(tx, kNewestRevision));
+  ASSIGN_OR_RETURN(summary.revision, LatestRevision(tx));
   summary.total_keys = live.size();
   summary.total_bytes = tx.size_bytes();
   ASSIGN_OR_RETURN(summary.version, StorageVersion(tx));
@@ -130,7 +121,7 @@ absl::StatusOr<Summary> Inspect(base::Files& files, base::Clock& clock, const st
   return summary;
 }
 
-absl::StatusOr<HashKv> HashKvOf(const bolt::ReadTx& tx, int64_t revision) {
+absl::StatusOr<HashKv> HashKvOf(const bolt::ReadTx& tx, int64_t revision, const LiveRecords* live) {
   ASSIGN_OR_RETURN(const auto finished, MetaRevision(tx, kFinishedCompactKey));
   ASSIGN_OR_RETURN(const auto scheduled, MetaRevision(tx, kScheduledCompactKey));
   ASSIGN_OR_RETURN(const int64_t latest, LatestRevision(tx));
@@ -144,32 +135,17 @@ absl::StatusOr<HashKv> HashKvOf(const bolt::ReadTx& tx, int64_t revision) {
     return absl::OutOfRangeError("mvcc: required revision is a future revision");
   const int64_t r = revision == 0 ? current : revision;
 
-  // The newest record of each key at r.
-  absl::flat_hash_map<std::string, mvcc::RevisionKey> newest;
-  RETURN_IF_ERROR(ForEachRecord(tx, [&](const KeyRecord& record) {
-    if (record.revision.revision.main <= r) newest[std::string(record.user_key)] = record.revision;
-    return absl::OkStatus();
-  }));
-  // Of these, only what a compaction had to keep matters below.
-  bool keep_any = false;
-  std::vector<mvcc::Revision> keep;
-  for (const auto& [key, change] : newest) {
-    if (change.tombstone) continue;
-    keep_any = true;
-    if (change.revision.main <= compacted) keep.push_back(change.revision);
+  std::optional<LiveRecords> own;
+  if (live == nullptr && compacted >= 0) {
+    ASSIGN_OR_RETURN(own, LiveRecords::At(tx, r));
+    live = &*own;
   }
-  std::sort(keep.begin(), keep.end());
-
   uint32_t hash = base::Crc32c(0, kKeyBucket);
-  size_t next = 0;
   RETURN_IF_ERROR(ForEachRecord(tx, [&](const KeyRecord& record) {
     const mvcc::Revision at = record.revision.revision;
     if (at.main > r) return absl::OkStatus();
-    if (at.main <= compacted && keep_any) {
-      while (next < keep.size() && keep[next] < at) ++next;
-      if (record.revision.tombstone || next == keep.size() || keep[next] != at)
-        return absl::OkStatus();
-    }
+    // Up to the compaction only live records count, unless there is none at all.
+    if (at.main <= compacted && live->size() > 0 && !live->Has(record)) return absl::OkStatus();
     if (at.main == compacted && record.revision.tombstone) return absl::OkStatus();
     hash = base::Crc32c(base::Crc32c(hash, record.stored_key), record.value);
     return absl::OkStatus();

@@ -21,6 +21,8 @@ class ReadTx;
 
 namespace snapshot {
 
+class LiveRecords;
+
 struct ReadOptions {
   // How long to wait while a server or another tool has the file; 0 = forever. Then
   // DeadlineExceeded.
@@ -70,6 +72,8 @@ struct HashKv {
 absl::StatusOr<HashKv> HashKvOffline(base::Files& files, base::Clock& clock,
                                      const std::string& path, int64_t revision,
                                      const ReadOptions& options = {});
-absl::StatusOr<HashKv> HashKvOf(const bolt::ReadTx& tx, int64_t revision);
+// `live`, if the caller has them, are those at that revision.
+absl::StatusOr<HashKv> HashKvOf(const bolt::ReadTx& tx, int64_t revision,
+                                const LiveRecords* live = nullptr);
 
 }  // namespace snapshot

@@ -45,10 +45,12 @@ absl::Status ForEachRecord(const bolt::ReadTx& tx,
                            absl::FunctionRef<absl::Status(const KeyRecord&)> f) {
   ASSIGN_OR_RETURN(const auto bucket, FindBucket(tx, kKeyBucket));
   if (!bucket.has_value()) return absl::OkStatus();
+  size_t position = 0;
   return ForEach(*bucket, [&](std::string_view key, std::string_view value) -> absl::Status {
     const std::optional<mvcc::RevisionKey> revision = mvcc::ParseRevisionKey(key);
     if (!revision.has_value()) return NoRecord(tx, key, "the key is not a revision");
-    KeyRecord record{.revision = *revision, .stored_key = key, .value = value, .user_key = {}};
+    KeyRecord record{
+        .revision = *revision, .stored_key = key, .value = value, .position = position++};
     if (!mvcc::DecodeKey(value, &record.user_key))
       return NoRecord(tx, key, "the value is not a key-value message");
     return f(record);

@@ -41,6 +41,7 @@ struct KeyRecord {
   std::string_view stored_key;
   std::string_view value;     // mvccpb.KeyValue, or empty (a bump)
   std::string_view user_key;  // from the value
+  size_t position = 0;        // how many records come before it
 };
 // Every record in the order of revisions. DataLoss for one that is none. Copy a key to look it up
 // later: comparing views would read a file that is larger than memory again and again.

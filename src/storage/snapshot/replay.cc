@@ -1,8 +1,8 @@
 #include "snapshot/replay.h"
 
 #include <algorithm>
-#include <map>
 #include <optional>
+#include <set>
 #include <utility>
 
 #include "base/bytes.h"
@@ -12,6 +12,7 @@
 #include "bolt/db.h"
 #include "bolt/tx.h"
 #include "mvcc/key_value.h"
+#include "snapshot/live_records.h"
 #include "snapshot/records.h"
 #include "snapshot/trailer.h"
 
@@ -28,20 +29,6 @@ std::string LeaseKey(int64_t id) {
   std::string key(8, '\0');
   base::StoreBe64(key.data(), static_cast<uint64_t>(id));
   return key;
-}
-
-// The lease of each key that has one at `revision`.
-absl::StatusOr<std::map<std::string, int64_t>> LeasesAt(const bolt::ReadTx& tx, int64_t revision) {
-  std::map<std::string, int64_t> leases;
-  RETURN_IF_ERROR(ForEachRecord(tx, [&](const KeyRecord& record) -> absl::Status {
-    if (record.revision.revision.main > revision) return absl::OkStatus();
-    leases.erase(std::string(record.user_key));
-    if (record.revision.tombstone || record.value.empty()) return absl::OkStatus();
-    ASSIGN_OR_RETURN(const mvcc::KeyValue kv, mvcc::DecodeKeyValue(record.value));
-    if (kv.lease != 0) leases[std::string(record.user_key)] = kv.lease;
-    return absl::OkStatus();
-  }));
-  return leases;
 }
 
 absl::Status CutTrailer(base::Files& files, const std::string& path) {
@@ -120,9 +107,11 @@ absl::Status Replay::LeaveOutAfter(int64_t revision, int64_t lease_ttl_seconds) 
                             oldest, bounds_.revision);
   }
 
-  const std::unique_ptr<bolt::ReadTx> before = db_->BeginRead();
-  ASSIGN_OR_RETURN(const auto leases, LeasesAt(*before, revision));
-  for (const auto& [key, lease] : leases) RETURN_IF_ERROR(EnsureLease(lease, lease_ttl_seconds));
+  std::set<int64_t> leases;
+  RETURN_IF_ERROR(ForEachLiveKey(*db_->BeginRead(), revision, [&](const mvcc::KeyValue& kv) {
+    if (kv.lease != 0) leases.insert(kv.lease);
+  }));
+  for (const int64_t lease : leases) RETURN_IF_ERROR(EnsureLease(lease, lease_ttl_seconds));
 
   const mvcc::RevisionKeyBytes first_left_out({revision + 1, 0});
   ASSIGN_OR_RETURN(stats_.rows_left_out, keys_->DeleteRange(first_left_out.view(), std::nullopt));

@@ -1,14 +1,13 @@
 #include "snapshot/shrink.h"
 
 #include <algorithm>
-#include <unordered_map>
-#include <utility>
 #include <vector>
 
 #include "base/status.h"
 #include "bolt/db.h"
 #include "bolt/tx.h"
 #include "snapshot/defragment.h"
+#include "snapshot/live_records.h"
 #include "snapshot/records.h"
 
 namespace snapshot {
@@ -18,19 +17,12 @@ constexpr size_t kDeletionsPerCommit = 10'000;
 
 // The stored keys of all records but each key's present value, in order.
 absl::StatusOr<std::vector<std::string>> DeadRecords(const bolt::ReadTx& tx) {
-  std::unordered_map<std::string, std::string> live;
+  ASSIGN_OR_RETURN(const LiveRecords live, LiveRecords::At(tx, kNewestRevision));
   std::vector<std::string> dead;
   RETURN_IF_ERROR(ForEachRecord(tx, [&](const KeyRecord& record) {
-    if (auto before = live.extract(std::string(record.user_key)))
-      dead.push_back(std::move(before.mapped()));
-    if (record.revision.tombstone) {
-      dead.emplace_back(record.stored_key);
-    } else {
-      live.emplace(record.user_key, record.stored_key);
-    }
+    if (!live.Has(record)) dead.emplace_back(record.stored_key);
     return absl::OkStatus();
   }));
-  std::ranges::sort(dead);
   return dead;
 }
 

@@ -2,7 +2,6 @@
 
 #include <algorithm>
 #include <cstring>
-#include <vector>
 
 #include "base/progress.h"
 #include "base/status.h"
@@ -10,7 +9,7 @@
 namespace snapshot {
 namespace {
 
-constexpr uint64_t kChunkBytes = uint64_t{256} << 10;  // stays in the CPU's cache
+constexpr uint64_t kWindowBytes = uint64_t{8} << 20;
 
 std::string Decimals(const base::Digest& digest) {
   std::string out;
@@ -18,19 +17,21 @@ std::string Decimals(const base::Digest& digest) {
   return out;
 }
 
-absl::StatusOr<base::Digest> DigestOfStart(const base::File& file, uint64_t bytes) {
+// SHA-256 is one core's work and the longest step, so that core does not copy the bytes too. Each
+// window has its own mapping, which keeps the resident memory small.
+absl::StatusOr<base::Digest> DigestOfStart(base::File& file, uint64_t bytes) {
   base::Progress progress("hashing");
   base::Sha256Stream stream;
-  std::vector<char> chunk(std::min(bytes, kChunkBytes));
   for (uint64_t at = 0; at < bytes;) {
-    ASSIGN_OR_RETURN(const size_t n,
-                     file.ReadAt(at, chunk.data(), std::min(bytes - at, kChunkBytes)));
-    if (n == 0) {
+    const uint64_t end = std::min(bytes, at + kWindowBytes);
+    ASSIGN_OR_RETURN(const uint64_t size, file.Size());
+    if (size < end) {
       return base::MakeStatus(absl::StatusCode::kDataLoss,
                               "{}: the file became shorter while it was read", file.path());
     }
-    stream.Update({chunk.data(), n});
-    at += n;
+    ASSIGN_OR_RETURN(const auto mapping, file.Map(end));
+    stream.Update({mapping->data() + at, mapping->data() + end});
+    at = end;
     progress.At(at, bytes);
   }
   return stream.Finish();

@@ -3,9 +3,7 @@
 #include <algorithm>
 #include <future>
 #include <string>
-#include <vector>
 
-#include "absl/container/flat_hash_map.h"
 #include "base/bytes.h"
 #include "base/status.h"
 #include "bolt/db.h"
@@ -13,6 +11,7 @@
 #include "capture/cluster.h"
 #include "catalog/prefixes.h"
 #include "mvcc/key_value.h"
+#include "snapshot/live_records.h"
 #include "snapshot/records.h"
 #include "text/encryption_prefix.h"
 
@@ -28,7 +27,9 @@ struct PrefixKeys {
   uint64_t leased = 0;
 };
 
-void CountPrefixes(const std::map<std::string_view, PrefixKeys>& prefixes, Examination* out) {
+using Prefixes = std::map<std::string, PrefixKeys, std::less<>>;
+
+void CountPrefixes(const Prefixes& prefixes, Examination* out) {
   for (const auto& [prefix, keys] : prefixes) {
     std::string name = catalog::PrefixName(prefix, keys.all);
     if (out->prefix_counts.size() >= kPrefixesMax && !out->prefix_counts.contains(name)) {
@@ -69,34 +70,23 @@ class StateWalk {
 };
 
 // What the rows say: the digests of the revisions, and counts and prefixes of the live keys.
-absl::Status ReadRows(const bolt::ReadTx& tx, Examination* out) {
-  absl::flat_hash_map<std::string, std::string_view> live;  // values, until the view ends
+absl::Status ReadRows(const bolt::ReadTx& tx, const snapshot::LiveRecords& live, Examination* out) {
   StateWalk walk(out);
-  RETURN_IF_ERROR(
-      snapshot::ForEachRecord(tx, [&](const snapshot::KeyRecord& record) -> absl::Status {
-        if (record.revision.tombstone || record.value.empty()) {
-          live.erase(std::string(record.user_key));
-        } else {
-          live[std::string(record.user_key)] = record.value;
-        }
-        return walk.Add(record);
-      }));
-  walk.Close();
-  out->key_count = live.size();
-
-  // In the order of the file, which may be larger than memory.
-  std::vector<std::string_view> rows;
-  rows.reserve(live.size());
-  for (const auto& [key, row] : live) rows.push_back(row);
-  std::ranges::sort(rows, {}, [](std::string_view row) { return row.data(); });
-  std::map<std::string_view, PrefixKeys> prefixes;
-  for (const std::string_view row : rows) {
-    ASSIGN_OR_RETURN(const mvcc::KeyValue kv, mvcc::DecodeKeyValue(row));
-    PrefixKeys& keys = prefixes[TopPrefix(kv.key)];
-    ++keys.all;
-    keys.leased += kv.lease != 0 ? 1 : 0;
+  Prefixes prefixes;
+  const auto read = [&](const snapshot::KeyRecord& record) -> absl::Status {
+    RETURN_IF_ERROR(walk.Add(record));
+    if (!live.Has(record) || record.value.empty()) return absl::OkStatus();
+    ASSIGN_OR_RETURN(const mvcc::KeyValue kv, mvcc::DecodeKeyValue(record.value));
+    auto prefix = prefixes.find(TopPrefix(kv.key));
+    if (prefix == prefixes.end()) prefix = prefixes.emplace(TopPrefix(kv.key), PrefixKeys()).first;
+    ++out->key_count;
+    ++prefix->second.all;
+    prefix->second.leased += kv.lease != 0 ? 1 : 0;
     text::AddEncryptionPrefix(kv.key, kv.value, &out->encryptions);
-  }
+    return absl::OkStatus();
+  };
+  RETURN_IF_ERROR(snapshot::ForEachRecord(tx, read));
+  walk.Close();
   CountPrefixes(prefixes, out);
   return absl::OkStatus();
 }
@@ -149,11 +139,12 @@ absl::StatusOr<Examination> Examine(base::Files& files, base::Clock& clock, cons
   ASSIGN_OR_RETURN(out.bounds, snapshot::BoundsOf(*opened.tx));
   ASSIGN_OR_RETURN(out.storage_version, snapshot::StorageVersion(*opened.tx));
   ASSIGN_OR_RETURN(out.rights, RightsIn(*opened.tx));
+  ASSIGN_OR_RETURN(const auto live,
+                   snapshot::LiveRecords::At(*opened.tx, snapshot::kNewestRevision));
   // Both walk all rows; beside each other they take half the time.
-  auto hashing =
-      std::async(options.one_thread ? std::launch::deferred : std::launch::async,
-                 [view = opened.db->BeginRead()] { return snapshot::HashKvOf(*view, 0); });
-  const absl::Status read = ReadRows(*opened.tx, &out);
+  auto hashing = std::async(options.one_thread ? std::launch::deferred : std::launch::async,
+                            [&] { return snapshot::HashKvOf(*opened.tx, 0, &live); });
+  const absl::Status read = ReadRows(*opened.tx, live, &out);
   auto hash = hashing.get();
   RETURN_IF_ERROR(read);
   ASSIGN_OR_RETURN(out.hash, std::move(hash));

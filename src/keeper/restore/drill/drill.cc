@@ -7,7 +7,6 @@
 #include <map>
 #include <memory>
 #include <set>
-#include <unordered_map>
 #include <utility>
 
 #include "absl/functional/function_ref.h"
@@ -27,7 +26,7 @@
 #include "proto/rpc.pb.h"
 #include "restore/restore.h"
 #include "snapshot/inspect.h"
-#include "snapshot/records.h"
+#include "snapshot/live_records.h"
 #include "text/encryption_prefix.h"
 #include "text/format.h"
 
@@ -182,20 +181,8 @@ class Drill {
     ASSIGN_OR_RETURN(const snapshot::OpenedDb opened,
                      snapshot::OpenChecked(
                          files_, clock_, base::JoinPath(restored_.data_dir, "member/snap/db"), {}));
-    std::unordered_map<std::string, std::string_view> live;
-    RETURN_IF_ERROR(snapshot::ForEachRecord(*opened.tx, [&](const snapshot::KeyRecord& record) {
-      if (record.revision.tombstone || record.value.empty()) {
-        live.erase(std::string(record.user_key));
-      } else {
-        live[std::string(record.user_key)] = record.value;
-      }
-      return absl::OkStatus();
-    }));
-    for (const auto& [key, stored] : live) {
-      ASSIGN_OR_RETURN(const mvcc::KeyValue kv, mvcc::DecodeKeyValue(stored));
-      visit(kv.key, kv.value);
-    }
-    return absl::OkStatus();
+    return snapshot::ForEachLiveKey(*opened.tx, snapshot::kNewestRevision,
+                                    [&](const mvcc::KeyValue& kv) { visit(kv.key, kv.value); });
   }
 
   absl::Status VisitKeys(KeyVisitor visit) {
