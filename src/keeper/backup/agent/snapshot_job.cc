@@ -262,6 +262,7 @@ absl::StatusOr<SnapshotJob::Download> SnapshotJob::DownloadFromAnyMember(
             return (is_awaited() && !context_.cluster.snapshot_bandwidth.has_value()) ||
                    throttle_.short_of_space();
           },
+      .requested = !request.scheduled,
       .on_progress = request.progress,
       .may_go_on =
           [&](const capture::MemberState& member) {

@@ -75,7 +75,7 @@ Pace MakePace(base::Clock& clock, client::Client& member, const FullOptions& opt
                          member.Call(client::kStatus, {}, {.timeout = kLookTimeout}));
         return MemberLoad{.raft_index = status.raftindex(), .db_bytes = status.dbsize()};
       },
-      IsUrgent(options) ? 0 : options.bytes_per_second, options.open_max);
+      IsUrgent(options) ? 0 : options.bytes_per_second, options.open_max, options.requested);
 }
 
 // Seals a file while it is written by the owner's thread, which has enough to do with receiving it:
@@ -207,7 +207,8 @@ absl::StatusOr<Full> TakeFull(Cluster& cluster, base::Files& files, base::Clock&
   Scratch sealed(files, options.sealed_path);
   const uint64_t sync_every_bytes = paced ? kSyncBytes : 0;
   // Only a snapshot that is waited for may take the cores from a member beside it.
-  const unsigned threads = IsUrgent(options) ? base::UsableCpus() : 1;
+  const unsigned threads =
+      IsUrgent(options) || (options.requested && !paced) ? base::UsableCpus() : 1;
   SealingAlong sealing(files, random, sealed.path(), vault::ForSnapshot(options.seal, threads),
                        sync_every_bytes);
   absl::Status sealing_began;

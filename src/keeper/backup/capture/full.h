@@ -40,6 +40,8 @@ struct FullOptions {
   base::Duration open_max = kOpenMax;
   // Asked between the pieces; while it says yes the download does not yield.
   std::function<bool()> urgent = {};
+  // A person or a script waits for it. Unless it yields, it may use all cores.
+  bool requested = false;
   // Told of the bytes received and those still to come, from the calling thread.
   std::function<void(uint64_t received, uint64_t remaining)> on_progress = {};
   // Asked before the download and between its pieces, which wait for the answer; an error gives it

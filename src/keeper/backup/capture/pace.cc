@@ -12,6 +12,8 @@ constexpr double kBusyEntriesPerSecond = 20;
 constexpr uint64_t kYieldingBytesPerSecond = uint64_t{1280} << 10;
 
 constexpr base::Duration kFirstLookAfter = std::chrono::milliseconds(250);
+// In so long a busy member takes an entry.
+constexpr base::Duration kIdleAfter = std::chrono::milliseconds(50);
 constexpr base::Duration kLookEvery = std::chrono::seconds(1);
 // Nothing is read while a look waits.
 constexpr base::Duration kLookEveryWhileItWaits = std::chrono::seconds(10);
@@ -28,7 +30,7 @@ uint64_t YieldingRate(double entries_per_second, int64_t db_bytes, base::Duratio
 }
 
 Pace::Pace(base::Clock& clock, Wait wait, Look look, std::optional<uint64_t> fixed,
-           base::Duration open_max)
+           base::Duration open_max, bool hurries)
     : clock_(clock),
       wait_(std::move(wait)),
       look_(std::move(look)),
@@ -37,8 +39,16 @@ Pace::Pace(base::Clock& clock, Wait wait, Look look, std::optional<uint64_t> fix
       rate_(fixed.value_or(0)) {
   if (!fixed_.has_value()) {
     LookAgain();
-    wait_(kFirstLookAfter);
-    LookAgain();
+    bool idle = false;
+    if (hurries) {
+      wait_(kIdleAfter);
+      const absl::StatusOr<MemberLoad> load = look_();
+      idle = load.ok() && load_.has_value() && load->raft_index == load_->raft_index;
+    }
+    if (!idle) {
+      wait_(hurries ? kFirstLookAfter - kIdleAfter : kFirstLookAfter);
+      LookAgain();
+    }
   }
   next_ = clock_.Monotonic();
   next_look_ = next_ + kLookEvery;

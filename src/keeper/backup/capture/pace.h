@@ -32,9 +32,10 @@ class Pace {
   // With `fixed`, that rate; 0: as fast as it comes. Without, it yields to those who write: looks
   // at once and a moment later. Then it looks each second. A member that leaves a look waiting
   // (DeadlineExceeded) may itself wait for this snapshot: no limit holds until it answers again.
-  // After another error the rate stays what it was, at first as fast as it comes.
+  // After another error the rate stays what it was, at first as fast as it comes. With
+  // `hurries`, that first moment is shorter for a member that takes no entry at all.
   Pace(base::Clock& clock, Wait wait, Look look, std::optional<uint64_t> fixed,
-       base::Duration open_max);
+       base::Duration open_max, bool hurries = false);
 
   // Called when so many bytes have come, all together; waits for what is due. For those that
   // came while it is `urgent` nothing is, now or later.

@@ -100,6 +100,19 @@ TEST_F(PaceTest, YieldsFromTheBeginningToWhoWrites) {
   EXPECT_EQ(std::chrono::round<milliseconds>(Mebibyte(pace)), milliseconds(800));
 }
 
+TEST_F(PaceTest, AHurriedStartIsShorterOnlyWhereNobodyWrites) {
+  base::Duration began = now_;
+  const Pace idle(*this, Waits(), Looks(), std::nullopt, minutes(2), /*hurries=*/true);
+  EXPECT_EQ(now_ - began, milliseconds(50));
+  EXPECT_EQ(idle.bytes_per_second(), 0u);
+
+  entries_per_second_ = 30;
+  began = now_;
+  const Pace busy(*this, Waits(), Looks(), std::nullopt, minutes(2), /*hurries=*/true);
+  EXPECT_EQ(now_ - began, milliseconds(250));
+  EXPECT_EQ(busy.bytes_per_second(), kSlowest);
+}
+
 TEST_F(PaceTest, FollowsWritersThatComeAndGo) {
   Pace pace(*this, Waits(), Looks(), std::nullopt, minutes(2));
   entries_per_second_ = 500;

@@ -5,6 +5,7 @@
 #include <algorithm>
 #include <utility>
 
+#include "base/bulk_writer.h"
 #include "base/bytes.h"
 #include "base/status.h"
 #include "stores/mount_point.h"
@@ -170,14 +171,15 @@ absl::Status FileStore::WriteIncoming(const std::string& path, const Content& co
   base::Sha256Stream hash;
   std::vector<char> piece(
       static_cast<size_t>(std::min<uint64_t>(kPieceBytes, content.bytes() + 1)));
-  for (uint64_t at = 0;;) {
+  base::BulkWriter writer(**file, base::Durability::kDurable);
+  while (true) {
     RETURN_IF_ERROR(deadline.Check(clock_));
     ASSIGN_OR_RETURN(const size_t n, source.Read(piece.data(), piece.size()));
     if (n == 0) break;
     hash.Update({piece.data(), n});
-    RETURN_IF_ERROR(Explain((*file)->WriteAt(at, {piece.data(), n})));
-    at += n;
+    RETURN_IF_ERROR(Explain(writer.Write({piece.data(), n})));
   }
+  RETURN_IF_ERROR(Explain(writer.Flush()));
   if (hash.Finish() != content.sha256()) {
     return absl::DataLossError("what is to be stored does not have the sha256 it should");
   }
