@@ -4,6 +4,7 @@
 #include <string_view>
 #include <vector>
 
+#include "base/large_buffers.h"
 #include "base/progress.h"
 #include "base/standard_streams.h"
 #include "build_info/build_info.h"
@@ -14,6 +15,7 @@ int main(int argc, char** argv) {
   if (!base::OpenStandardStreams()) return 1;
   if (build_info::PrintVersionIfRequested("engramctl", argc, argv)) return 0;
   base::ShowProgressOnTerminal();
+  base::ReuseLargeBuffers();
   client::FollowRenewedCertificates();  // watch, lock and make-mirror outlive certificates
   std::string_view program = argc > 0 ? argv[0] : "engramctl";
   program = program.substr(program.rfind('/') + 1);

@@ -6,7 +6,6 @@
 #include <algorithm>
 
 #include "commands.h"
-#include "large_buffers.h"
 #include "ops/forks.h"
 #include "text/escape.h"
 
@@ -72,7 +71,6 @@ std::string ChangesText(const history::ChangesResult& result) {
 }
 
 int RunChanges(const Invocation& invocation) {
-  ReuseLargeBuffers();
   Session session;
   if (const int opened = OpenForCluster(invocation, &session); opened != kOk) return opened;
   const ops::Context context = session.context();

@@ -6,6 +6,7 @@
 #include <cstdio>
 #include <optional>
 
+#include "base/large_buffers.h"
 #include "base/status.h"
 #include "commands.h"
 #include "each_cluster.h"
@@ -75,7 +76,10 @@ absl::StatusOr<Shown> DrillCluster(const Session& session) {
                result->outcome};
 }
 
-int RunDrill(const Invocation& invocation) { return RunForEachCluster(invocation, DrillCluster); }
+int RunDrill(const Invocation& invocation) {
+  base::ReuseLargeBuffers();
+  return RunForEachCluster(invocation, DrillCluster);
+}
 
 std::string DrillsTable(const ops::DrillHistoryResult& result) {
   std::vector<std::vector<std::string>> rows = {{"WHEN", "REVISION", "RTO", "RESULT", "REPORT"}};

@@ -15,7 +15,6 @@
 #include "history/versions.h"
 #include "history/whole_history.h"
 #include "kube/yaml_text.h"
-#include "large_buffers.h"
 #include "object_flags.h"
 #include "ops/command_target.h"
 #include "ops/forks.h"
@@ -386,7 +385,6 @@ int ShowVersions(const Session& session, const ops::Backups& backups,
 }
 
 int RunHistory(const Invocation& invocation) {
-  ReuseLargeBuffers();
   Session session;
   if (const int opened = OpenForCluster(invocation, &session, /*words=*/1); opened != kOk)
     return opened;

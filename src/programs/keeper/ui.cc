@@ -4,11 +4,11 @@
 
 #include <cstdio>
 
+#include "base/large_buffers.h"
 #include "commands.h"
 #include "config/units.h"
 #include "dashboard/access.h"
 #include "dashboard/server.h"
-#include "large_buffers.h"
 #include "source.h"
 
 namespace keeper {
@@ -28,7 +28,7 @@ constexpr FlagSpec kUiFlags[] = {
 };
 
 int RunUi(const Invocation& invocation) {
-  ReuseLargeBuffers();
+  base::ReuseLargeBuffers();
   // Blocked before any thread is made, so that only sigwait gets them.
   sigset_t signals;
   sigemptyset(&signals);

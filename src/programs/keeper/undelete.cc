@@ -6,7 +6,6 @@
 #include <algorithm>
 
 #include "commands.h"
-#include "large_buffers.h"
 #include "object_flags.h"
 #include "text/escape.h"
 #include "undelete/describe.h"
@@ -95,7 +94,6 @@ std::string UndeleteText(const history::UndeleteResult& result, bool each_object
 }
 
 int RunUndelete(const Invocation& invocation) {
-  ReuseLargeBuffers();
   Session session;
   if (const int opened = OpenForCluster(invocation, &session, 0, /*optional_words=*/1);
       opened != kOk)

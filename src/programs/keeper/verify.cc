@@ -3,6 +3,7 @@
 
 #include <fmt/format.h>
 
+#include "base/large_buffers.h"
 #include "base/status.h"
 #include "commands.h"
 #include "each_cluster.h"
@@ -67,7 +68,10 @@ absl::StatusOr<Shown> VerifyCluster(const Session& session) {
   return Shown{ops::ToJson(*result), VerifyText(*result, flags.Bool("deep")), result->outcome};
 }
 
-int RunVerify(const Invocation& invocation) { return RunForEachCluster(invocation, VerifyCluster); }
+int RunVerify(const Invocation& invocation) {
+  base::ReuseLargeBuffers();
+  return RunForEachCluster(invocation, VerifyCluster);
+}
 
 }  // namespace
 

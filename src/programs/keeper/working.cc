@@ -4,6 +4,7 @@
 #include <string_view>
 #include <utility>
 
+#include "base/large_buffers.h"
 #include "base/progress.h"
 
 namespace keeper {
@@ -22,6 +23,7 @@ std::map<std::string_view, RunFunction>& CommandsAtWork() {
 }
 
 int RunAtWork(const engramctl::Invocation& invocation) {
+  base::ReuseLargeBuffers();
   const base::Progress progress("working");
   return CommandsAtWork().at(invocation.command->name)(invocation);
 }
