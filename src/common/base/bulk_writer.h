@@ -13,7 +13,7 @@
 namespace base {
 
 enum class Durability {
-  kScratch,  // it is removed after use, and need never reach the disk
+  kScratch,  // it need never reach the disk, or a BackgroundWriteback sees to that
   kDurable,  // its owner will sync it
 };
 

@@ -114,6 +114,7 @@ absl::StatusOr<std::unique_ptr<DB>> DB::Open(base::Files& files, const std::stri
 }
 
 std::unique_ptr<ReadTx> DB::BeginRead() { return store_->BeginRead(); }
+std::unique_ptr<ReadTx> DB::BeginUnverifiedRead() { return store_->BeginRead(/*verified=*/false); }
 absl::StatusOr<std::unique_ptr<WriteTx>> DB::BeginWrite() { return store_->BeginWrite(); }
 absl::StatusOr<ScrubStep> DB::Scrub(uint64_t offset, uint64_t bytes, bool keep_going) {
   return store_->Scrub(offset, bytes, keep_going);

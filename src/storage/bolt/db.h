@@ -132,6 +132,9 @@ class DB {
 
   // Pins the newest committed state. Cheap; never waits for I/O.
   std::unique_ptr<ReadTx> BeginRead();
+  // The same, but its reads do not compute checksums. For a scan that follows Open, which has just
+  // verified every page.
+  std::unique_ptr<ReadTx> BeginUnverifiedRead();
   // Waits for an earlier WriteTx to end. FailedPrecondition when read_only, or the first write
   // failure, ever after.
   absl::StatusOr<std::unique_ptr<WriteTx>> BeginWrite();

@@ -160,14 +160,17 @@ absl::Status Store::LoadFreePages() {
   return absl::OkStatus();
 }
 
-std::unique_ptr<ReadTx> Store::BeginRead() {
+std::unique_ptr<ReadTx> Store::BeginRead(bool verified) {
   std::lock_guard lock(mutex_);
   AdviseLocked();
   const TxId txid = meta_.txid;
   if (readers_.empty() || readers_.back().first != txid)
     readers_.emplace_back(txid, 0);  // txids only grow
   ++readers_.back().second;
-  return std::unique_ptr<ReadTx>(new ReadTx(shared_from_this(), mapping_, Source(meta_), meta_));
+  PageSource source = Source(meta_);
+  if (!verified) source.sums = nullptr;
+  return std::unique_ptr<ReadTx>(
+      new ReadTx(shared_from_this(), mapping_, std::move(source), meta_));
 }
 
 void Store::EndRead(TxId txid) {

@@ -43,7 +43,7 @@ class Store : public std::enable_shared_from_this<Store> {
   // Reads the meta pages, maps the file and finds the free pages. The file is locked and not empty.
   absl::Status Start();
 
-  std::unique_ptr<ReadTx> BeginRead();
+  std::unique_ptr<ReadTx> BeginRead(bool verified = true);
   absl::StatusOr<std::unique_ptr<WriteTx>> BeginWrite();
   void EndRead(TxId txid);
   void EndWrite();

@@ -1,7 +1,6 @@
 #include "snapshot/origin.h"
 
 #include "base/status.h"
-#include "bolt/db.h"
 #include "bolt/tx.h"
 #include "cluster/membership.h"
 #include "snapshot/records.h"
@@ -33,14 +32,9 @@ absl::StatusOr<Origin> ReadOrigin(const bolt::ReadTx& tx) {
   return origin;
 }
 
-absl::Status WriteRestoreMark(base::Files& files, base::Clock& clock, const std::string& path,
-                              std::string_view mark) {
-  ASSIGN_OR_RETURN(const auto db,
-                   bolt::DB::Open(files, path, {.existing_only = true, .no_sync = true}, clock));
-  ASSIGN_OR_RETURN(const auto tx, db->BeginWrite());
-  ASSIGN_OR_RETURN(bolt::WriteBucket * meta, tx->CreateBucketIfMissing(kMetaBucket));
-  RETURN_IF_ERROR(meta->Put(kRestoreMarkKey, mark));
-  return tx->Commit().status();
+absl::Status WriteRestoreMark(bolt::WriteTx& tx, std::string_view mark) {
+  ASSIGN_OR_RETURN(bolt::WriteBucket * meta, tx.CreateBucketIfMissing(kMetaBucket));
+  return meta->Put(kRestoreMarkKey, mark);
 }
 
 }  // namespace snapshot

@@ -7,11 +7,10 @@
 
 #include "absl/status/status.h"
 #include "absl/status/statusor.h"
-#include "base/clock.h"
-#include "base/files.h"
 
 namespace bolt {
 class ReadTx;
+class WriteTx;
 }  // namespace bolt
 
 namespace snapshot {
@@ -23,10 +22,8 @@ struct Origin {
 };
 absl::StatusOr<Origin> ReadOrigin(const bolt::ReadTx& tx);
 
-// Leaves a text in the meta bucket of a db file without a trailer, in place of an earlier one.
-// Servers keep and ignore it, so every snapshot of the restored cluster has it; it is no part of
-// HashKV. Not synced: the restore that follows does that.
-absl::Status WriteRestoreMark(base::Files& files, base::Clock& clock, const std::string& path,
-                              std::string_view mark);
+// Leaves a text in the meta bucket, in place of an earlier one. Servers keep and ignore it, so
+// every snapshot of the restored cluster has it; it is no part of HashKV.
+absl::Status WriteRestoreMark(bolt::WriteTx& tx, std::string_view mark);
 
 }  // namespace snapshot

@@ -10,6 +10,7 @@
 #include <vector>
 
 #include "base/background_consumer.h"
+#include "base/background_writeback.h"
 #include "base/bulk_writer.h"
 #include "base/bytes.h"
 #include "base/log.h"
@@ -97,6 +98,7 @@ class Restorer {
     ASSIGN_OR_RETURN(source_, files_.Open(plan_.snapshot_path, {}));
     RETURN_IF_ERROR(OpenSource());
     RETURN_IF_ERROR(MakeBuildDirectory());
+    const base::BackgroundWriteback writeback(db_path_);
     RETURN_IF_ERROR(CopyDb());
     RETURN_IF_ERROR(RewriteDb());
     RETURN_IF_ERROR(WriteLog());
@@ -164,10 +166,10 @@ class Restorer {
 
   absl::Status CopyDb() {
     if (options_.take_snapshot) return files_.Rename(plan_.snapshot_path, db_path_);
-    ASSIGN_OR_RETURN(const auto copy,
+    ASSIGN_OR_RETURN(copy_,
                      files_.Open(db_path_, {.write = true, .create = true, .exclusive = true}));
     base::Progress progress("copying");
-    base::BulkWriter writer(*copy, base::Durability::kDurable);
+    base::BulkWriter writer(*copy_, base::Durability::kScratch);
     const bool hashes = trailer_.has_value() && !options_.skip_hash_check;
     base::Sha256Stream stream;
     base::BackgroundConsumer hasher([&](std::string_view bytes) { stream.Update(bytes); });
@@ -187,8 +189,7 @@ class Restorer {
     }
     RETURN_IF_ERROR(writer.Flush());
     hasher.Finish();
-    if (hashes) RETURN_IF_ERROR(CompareDigests(*trailer_, stream.Finish()));
-    return copy->Sync();
+    return hashes ? CompareDigests(*trailer_, stream.Finish()) : absl::OkStatus();
   }
 
   absl::Status CheckContents(const bolt::ReadTx& tx) {
@@ -242,7 +243,7 @@ class Restorer {
     ASSIGN_OR_RETURN(const std::unique_ptr<bolt::DB> db, OpenDb());
     int64_t latest = 0;
     {
-      const std::unique_ptr<bolt::ReadTx> tx = db->BeginRead();
+      const std::unique_ptr<bolt::ReadTx> tx = db->BeginUnverifiedRead();
       // Opening it with checksums has checked the tree, though not a stored freelist.
       const bool checked = opened_with_checksums_ && tx->meta().freelist == bolt::kNoFreelist;
       const bolt::CheckReport report = checked ? bolt::CheckReport() : bolt::Check(*tx);
@@ -256,7 +257,11 @@ class Restorer {
       ASSIGN_OR_RETURN(latest, LatestRevision(*tx));
       RETURN_IF_ERROR(WarnIfBehindItsLog(*tx));
     }
+    // Only now, so that the disk has worked during the checks. A taken file is synced by the
+    // commit.
+    if (copy_ != nullptr) RETURN_IF_ERROR(copy_->Sync());
     ASSIGN_OR_RETURN(const std::unique_ptr<bolt::WriteTx> tx, db->BeginWrite());
+    if (options_.change_db) RETURN_IF_ERROR(options_.change_db(*tx));
     observer_.Trimming();
     for (const std::string_view name : {kMembersBucket, kMembersRemovedBucket}) {
       ASSIGN_OR_RETURN(bolt::WriteBucket * bucket, tx->CreateBucketIfMissing(name));
@@ -361,6 +366,7 @@ class Restorer {
 
   absl::Status CleanUp() {
     lock_.reset();
+    copy_.reset();
     // The member is whole and in place; only its directory entry may not be durable yet.
     if (published_) return absl::OkStatus();
     absl::Status result;
@@ -392,6 +398,7 @@ class Restorer {
   bool wal_inside_ = false;
 
   std::unique_ptr<base::File> source_;
+  std::unique_ptr<base::File> copy_;
   uint64_t db_bytes_ = 0;  // of the source, without the digest
   std::optional<base::Digest> trailer_;
   std::unique_ptr<base::File> lock_;

@@ -20,6 +20,10 @@
 #include "base/files.h"
 #include "cluster/membership.h"
 
+namespace bolt {
+class WriteTx;
+}  // namespace bolt
+
 namespace snapshot {
 
 struct RestoreOptions {
@@ -34,7 +38,7 @@ struct RestoreOptions {
   // Also takes a file without a SHA-256, or with one that does not fit. The pages are checked in
   // any case.
   bool skip_hash_check = false;
-  // The snapshot is a file of the caller's own, on the data directory's file system and durable: it
+  // The snapshot is a file of the caller's own, on the data directory's file system: it
   // is moved into place and gone afterwards, instead of copied. Needs skip_hash_check.
   bool take_snapshot = false;
   uint64_t map_reserve_bytes =
@@ -50,6 +54,9 @@ struct RestoreOptions {
   // The IP address of a host name, to compare the two lists of own URLs; unset: they are compared
   // as texts.
   absl::AnyInvocable<absl::StatusOr<std::string>(const std::string& host)> resolve;
+  // Further changes, in the transaction that replaces the members. Whoever opens a db for writing
+  // walks all its pages, so this saves a pass. May be unset.
+  absl::AnyInvocable<absl::Status(bolt::WriteTx&) const> change_db;
 };
 
 // Where everything goes and who is in the cluster.

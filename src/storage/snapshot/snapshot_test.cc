@@ -13,7 +13,9 @@
 #include "snapshot/check.h"
 #include "snapshot/defragment.h"
 #include "snapshot/inspect.h"
+#include "snapshot/live_records.h"
 #include "snapshot/migrate.h"
+#include "snapshot/origin.h"
 #include "snapshot/records.h"
 #include "snapshot/restore.h"
 #include "snapshot/trailer.h"
@@ -192,6 +194,21 @@ TEST_P(SnapshotTest, RestoredAnswersWhatEtcdAnswered) {
     return absl::OkStatus();
   }));
   EXPECT_EQ(count, answers["leases"].size());
+}
+
+TEST_P(SnapshotTest, HasTheLiveKeysThatEtcdAnswered) {
+  RestoreOptions options = GoldenOptions();
+  options.bump_revision = 1000;
+  options.mark_compacted = true;
+  ASSERT_OK(RestoreWith(files_, std::move(options)));
+  LiveKeys keys;
+  EXPECT_OK(ForEachLiveKey(*Open("/data/member/snap/db").tx, kNewestRevision,
+                           [&](const mvcc::KeyValue& kv) {
+                             const LiveValue value{kv.create_revision, kv.mod_revision, kv.version,
+                                                   kv.lease, std::string(kv.value)};
+                             EXPECT_TRUE(keys.emplace(kv.key, value).second);
+                           }));
+  EXPECT_EQ(keys, LiveKeysOf(GoldenAnswers(GetParam() + "-restored")));
 }
 
 TEST_P(SnapshotTest, BumpedAnswersWhatEtcdAnswered) {
@@ -435,6 +452,25 @@ TEST(Restore, IsWholeOrAbsentAfterAPowerCut) {
     ASSERT_OK_AND_ASSIGN(const auto names, files.List("/data"));
     EXPECT_THAT(names, ElementsAre("member"));
   }
+}
+
+TEST(Restore, SyncsATakenFileWithItsCallersChanges) {
+  MemoryFiles files;
+  ASSERT_OK_AND_ASSIGN(const auto unsynced, files.Open(kPath, {.write = true, .create = true}));
+  const std::string golden = Golden("3.7");
+  ASSERT_OK(unsynced->WriteAt(0, golden.substr(0, golden.size() - kTrailerBytes)));
+  RestoreOptions options = GoldenOptions();
+  options.skip_hash_check = options.take_snapshot = true;
+  options.change_db = [](bolt::WriteTx& tx) { return WriteRestoreMark(tx, "marked"); };
+  ASSERT_OK(RestoreWith(files, std::move(options)));
+  files.CrashAll(false);
+
+  EXPECT_OK(CheckIsClean(files, "/data"));
+  ASSERT_OK_AND_ASSIGN(const OpenedDb opened,
+                       OpenChecked(files, base::SystemClock(), "/data/member/snap/db", {}));
+  EXPECT_EQ(LiveKeysOf(*opened.tx), LiveKeysOf(GoldenAnswers("3.7-restored")));
+  ASSERT_OK_AND_ASSIGN(const Origin origin, ReadOrigin(*opened.tx));
+  EXPECT_EQ(origin.restore_mark, "marked");
 }
 
 TEST(Restore, HoldsItsDirectoryAgainstAnother) {

@@ -41,8 +41,7 @@ absl::StatusOr<std::string> EncodeStoredRows(const Context& context,
   const std::string path = base::JoinPath(folder->path(), "db");
   repository::Fetcher fetcher = stored.NewFetcher();
   RETURN_IF_ERROR(restore::BuildDb(env.files, env.clock, fetcher,
-                                   restore::MaterialsOf(stored.inventory(), *point), path, {},
-                                   base::Durability::kScratch)
+                                   restore::MaterialsOf(stored.inventory(), *point), path, {})
                       .status());
   ASSIGN_OR_RETURN(const auto db, bolt::DB::Open(env.files, path, {.read_only = true}, env.clock));
   return capture::KnownRows::Encode({timeline, state.revision, state.member_id}, *db->BeginRead());

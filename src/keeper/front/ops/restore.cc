@@ -4,6 +4,7 @@
 
 #include <algorithm>
 #include <chrono>
+#include <future>
 #include <nlohmann/json.hpp>
 #include <utility>
 #include <vector>
@@ -46,19 +47,25 @@ absl::StatusOr<RestoreResult> Restore(const Context& context, const RestoreReque
   RestoreResult result{.plan = PlanFor(context, backups, point),
                        .loss = restore::CountLoss(backups.inventory(), point, live),
                        .owner = options.owner};
-  // That nothing is lost is the one count on which somebody may give up the members' data.
-  if (result.loss.exact && result.loss.revisions == 0 &&
-      !HasBackedUpState(context, backups.inventory(), point.timeline, point.revision)) {
-    result.loss = restore::CountLoss(backups.inventory(), point, {});
-  }
   ASSIGN_OR_RETURN(const int64_t above_own, SafeRevisionAboveOwnBackups(context, backups));
   result.plan.safe_revision = std::max(
       above_own, restore::SafeRevision(backups.inventory(), context.env.clock.Wall(), live));
-  if (request.on_plan) request.on_plan(result.plan, result.loss);
+  // That nothing is lost is the one count on which somebody may give up the members' data. To
+  // confirm it a member reads all of its db, so the restore begins meanwhile.
+  const bool compares = result.loss.exact && result.loss.revisions == 0;
+  const auto tell_plan = [&] {
+    if (compares && !HasBackedUpState(context, backups.inventory(), point.timeline, point.revision))
+      result.loss = restore::CountLoss(backups.inventory(), point, {});
+    if (request.on_plan) request.on_plan(result.plan, result.loss);
+  };
+  const std::future<void> told =
+      std::async(compares ? std::launch::async : std::launch::deferred, tell_plan);
+  if (!compares) told.wait();
 
   RecordingFetcher fetcher(context, backups, sources);
   auto report = restore::Run(context.env.files, context.env.clock, context.env.random, fetcher,
                              result.plan, options, {});
+  told.wait();
   if (!report.ok()) {
     // With --from, another store may well have what this one lacks.
     if (!request.from_store.empty() || restore::IsUnproven(report.status()))

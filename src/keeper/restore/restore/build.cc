@@ -53,15 +53,13 @@ absl::StatusOr<uint64_t> StateOfView(const bolt::ReadTx& tx, int64_t revision) {
 class Builder {
  public:
   Builder(base::Files& files, base::Clock& clock, repository::Fetcher& fetcher,
-          const Materials& materials, std::string path, const BuildObserver& observer, Check check,
-          base::Durability durability)
+          const Materials& materials, std::string path, const BuildObserver& observer, Check check)
       : files_(files),
         clock_(clock),
         fetcher_(fetcher),
         materials_(materials),
         observer_(observer),
         check_(check),
-        durability_(durability),
         recorded_(materials.expected.state) {
     built_.path = std::move(path);
     built_.base = materials.base.name;
@@ -188,7 +186,7 @@ class Builder {
       ASSIGN_OR_RETURN(auto file,
                        files_.Open(built_.path, {.write = true, .create = true, .truncate = true}));
       return std::make_unique<repository::OwnFileSink>(
-          std::move(file), [this](uint64_t bytes) { TellFetched(bytes); }, durability_);
+          std::move(file), [this](uint64_t bytes) { TellFetched(bytes); });
     });
   }
 
@@ -251,7 +249,6 @@ class Builder {
     RETURN_IF_ERROR(hashed);
     RETURN_IF_ERROR(same);
     built_.proof_time = clock_.Monotonic() - replayed;
-    if (durability_ == base::Durability::kDurable) RETURN_IF_ERROR(replay->Finish());
     built_.bounds = replay->bounds();
     built_.replay = replay->stats();
     if (built_.replay.alarms_dropped > 0) {
@@ -346,7 +343,6 @@ class Builder {
   const Materials& materials_;
   const BuildObserver& observer_;
   const Check check_;
-  const base::Durability durability_;
   base::Progress progress_{"fetching"};
   uint64_t recorded_;  // the digest of the revision wanted; 0: none is known yet
   bool mismatch_ = false;
@@ -468,7 +464,7 @@ absl::Status WithNearestPoint(const absl::Status& failure, const catalog::Invent
 absl::StatusOr<BuiltDb> BuildFromAny(base::Files& files, base::Clock& clock,
                                      repository::Fetcher& fetcher, Materials wanted,
                                      const std::string& path, const BuildObserver& observer,
-                                     Check check, base::Durability durability) {
+                                     Check check) {
   std::optional<Materials> other;
   std::optional<ledger::Catalog> known;
   bool in_doubt = !wanted.base.suspect.empty();
@@ -477,7 +473,7 @@ absl::StatusOr<BuiltDb> BuildFromAny(base::Files& files, base::Clock& clock,
   absl::Status first_failure;
   for (int attempt = 1;; ++attempt) {
     const Materials& tried = other.has_value() ? *other : wanted;
-    Builder builder(files, clock, fetcher, tried, path, observer, check, durability);
+    Builder builder(files, clock, fetcher, tried, path, observer, check);
     absl::StatusOr<BuiltDb> built = builder.Run();
     if (built.ok()) built->notes.insert(built->notes.begin(), notes.begin(), notes.end());
     if (built.ok() || (builder.unreadable() == nullptr && !builder.mismatch())) return built;
@@ -569,21 +565,19 @@ std::string BuiltDb::ProofText() const {
 
 absl::StatusOr<VerifiedDb> BuildDb(base::Files& files, base::Clock& clock,
                                    repository::Fetcher& fetcher, const Materials& materials,
-                                   const std::string& path, const BuildObserver& observer,
-                                   base::Durability durability) {
-  ASSIGN_OR_RETURN(BuiltDb built, BuildFromAny(files, clock, fetcher, materials, path, observer,
-                                               Check::kDigest, durability));
+                                   const std::string& path, const BuildObserver& observer) {
+  ASSIGN_OR_RETURN(BuiltDb built,
+                   BuildFromAny(files, clock, fetcher, materials, path, observer, Check::kDigest));
   return VerifiedDb(std::move(built));
 }
 
 absl::StatusOr<BuiltDb> BuildUnproven(base::Files& files, base::Clock& clock,
                                       repository::Fetcher& fetcher, const Materials& materials,
                                       const std::string& path, const BuildObserver& observer) {
-  absl::StatusOr<BuiltDb> built = BuildFromAny(files, clock, fetcher, materials, path, observer,
-                                               Check::kDigest, base::Durability::kDurable);
+  absl::StatusOr<BuiltDb> built =
+      BuildFromAny(files, clock, fetcher, materials, path, observer, Check::kDigest);
   if (!kUnproven.IsOn(built.status())) return built;
-  return BuildFromAny(files, clock, fetcher, materials, path, observer, Check::kNone,
-                      base::Durability::kDurable);
+  return BuildFromAny(files, clock, fetcher, materials, path, observer, Check::kNone);
 }
 
 absl::StatusOr<uint64_t> StateOfDb(base::Files& files, base::Clock& clock, const std::string& path,

@@ -12,7 +12,6 @@
 #include <vector>
 
 #include "absl/status/statusor.h"
-#include "base/bulk_writer.h"
 #include "base/clock.h"
 #include "base/files.h"
 #include "base/status_mark.h"
@@ -87,19 +86,17 @@ class VerifiedDb : public BuiltDb {
   friend absl::StatusOr<VerifiedDb> BuildDb(base::Files& files, base::Clock& clock,
                                             repository::Fetcher& fetcher,
                                             const Materials& materials, const std::string& path,
-                                            const BuildObserver& observer,
-                                            base::Durability durability);
+                                            const BuildObserver& observer);
 };
 
 // Builds `path`, and ends by computing its digest. Where that is not the recorded one, or no store
 // has an object of the materials intact, the same state is built from others, if the fetcher's
 // catalog has any; a note says so. Errors: Fetcher's; DataLoss, saying where, when materials do not
 // fit together; marked kUnproven when the digest or the HashKV differs, or a run recorded no
-// digest. The file is removed then.
+// digest. The file is removed then. It is not synced.
 absl::StatusOr<VerifiedDb> BuildDb(base::Files& files, base::Clock& clock,
                                    repository::Fetcher& fetcher, const Materials& materials,
-                                   const std::string& path, const BuildObserver& observer,
-                                   base::Durability durability = base::Durability::kDurable);
+                                   const std::string& path, const BuildObserver& observer);
 
 // For --unproven: as BuildDb, but where only the digest stands in the way, the db is built without
 // that check.

@@ -60,24 +60,21 @@ absl::StatusOr<DbFacts> ReadDbFacts(base::Files& files, base::Clock& clock,
   return facts;
 }
 
-absl::Status PrepareForInspection(base::Files& files, base::Clock& clock, const std::string& path) {
-  ASSIGN_OR_RETURN(const auto db, bolt::DB::Open(files, path, {.existing_only = true}, clock));
+absl::Status PrepareForInspection(bolt::WriteTx& tx) {
+  ASSIGN_OR_RETURN(bolt::WriteBucket * bucket, tx.CreateBucketIfMissing(snapshot::kLeaseBucket));
   std::vector<std::string> leases;
-  RETURN_IF_ERROR(ForEachIn(*db->BeginRead(), snapshot::kLeaseBucket,
-                            [&](std::string_view key, std::string_view) {
-                              if (key.size() == sizeof(int64_t)) leases.emplace_back(key);
-                              return absl::OkStatus();
-                            }));
-
-  ASSIGN_OR_RETURN(const auto tx, db->BeginWrite());
-  ASSIGN_OR_RETURN(bolt::WriteBucket * bucket, tx->CreateBucketIfMissing(snapshot::kLeaseBucket));
+  bolt::Cursor cursor = bucket->cursor();
+  ASSIGN_OR_RETURN(bool more, cursor.First());
+  while (more) {
+    if (cursor.key().size() == sizeof(int64_t)) leases.emplace_back(cursor.key());
+    ASSIGN_OR_RETURN(more, cursor.Next());
+  }
   for (const std::string& key : leases) {
     const auto id = static_cast<int64_t>(base::LoadBe64(key.data()));
     RETURN_IF_ERROR(bucket->Put(key, snapshot::LeaseRecord(id, kInspectionTtlSeconds)));
   }
-  ASSIGN_OR_RETURN(bucket, tx->CreateBucketIfMissing(kAuthBucket));
-  RETURN_IF_ERROR(bucket->Put(kAuthEnabledKey, std::string(1, '\0')));
-  return tx->Commit().status();
+  ASSIGN_OR_RETURN(bucket, tx.CreateBucketIfMissing(kAuthBucket));
+  return bucket->Put(kAuthEnabledKey, std::string(1, '\0'));
 }
 
 }  // namespace restore

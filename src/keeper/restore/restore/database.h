@@ -10,6 +10,7 @@
 #include "absl/status/statusor.h"
 #include "base/clock.h"
 #include "base/files.h"
+#include "bolt/tx.h"
 #include "cluster/membership.h"
 
 namespace restore {
@@ -28,6 +29,6 @@ absl::StatusOr<DbFacts> ReadDbFacts(base::Files& files, base::Clock& clock,
 
 // For a private copy that a drill or a sandbox serves: turns authentication off and gives every
 // lease ten years, so that its keys stay.
-absl::Status PrepareForInspection(base::Files& files, base::Clock& clock, const std::string& path);
+absl::Status PrepareForInspection(bolt::WriteTx& tx);
 
 }  // namespace restore

@@ -88,8 +88,8 @@ absl::StatusOr<Moment> Moment::Open(base::Files& files, base::Clock& clock, base
   moment.impl_ = std::make_unique<Impl>(files, random, dir);
   const Plan plan = MakePlan(inventory, point, std::chrono::minutes(1), clock.Wall());
   const std::string& path = moment.impl_->file.path();
-  ASSIGN_OR_RETURN(const VerifiedDb built, BuildDb(files, clock, fetcher, plan.materials, path, {},
-                                                   base::Durability::kScratch));
+  ASSIGN_OR_RETURN(const VerifiedDb built,
+                   BuildDb(files, clock, fetcher, plan.materials, path, {}));
   if (!built.IsExact()) moment.impl_->caveat = built.ProofText();
   moment.impl_->revision = point.revision;
   ASSIGN_OR_RETURN(moment.impl_->db,

@@ -5,6 +5,7 @@
 
 #include <algorithm>
 
+#include "base/background_writeback.h"
 #include "base/check.h"
 #include "base/status.h"
 #include "base/time_text.h"
@@ -125,6 +126,7 @@ absl::StatusOr<Report> Run(base::Files& files, base::Clock& clock, base::Random&
   RETURN_IF_ERROR(snapshot::PlanRestore(files, member).status());
 
   const std::string db = destination->db_path();
+  const base::BackgroundWriteback writeback(db);
   if (options.unproven) {
     ASSIGN_OR_RETURN(report.built,
                      BuildUnproven(files, clock, fetcher, plan.materials, db, observer));
@@ -139,7 +141,6 @@ absl::StatusOr<Report> Run(base::Files& files, base::Clock& clock, base::Random&
   ASSIGN_OR_RETURN(const DbFacts facts, ReadDbFacts(files, clock, db));
   report.recorded = facts.members;
   report.auth_enabled = facts.auth_enabled;
-  if (options.for_inspection) RETURN_IF_ERROR(PrepareForInspection(files, clock, db));
 
   member = MemberOptions(
       CompleteMember(given, facts.members, repository::HostName(), plan.materials.base.member_id),
@@ -153,8 +154,10 @@ absl::StatusOr<Report> Run(base::Files& files, base::Clock& clock, base::Random&
   report.initial_cluster = member.initial_cluster;
   ASSIGN_OR_RETURN(const snapshot::RestorePlan identity, snapshot::PlanRestore(files, member));
   report.cluster_id = identity.cluster_id;
-  RETURN_IF_ERROR(snapshot::WriteRestoreMark(
-      files, clock, db, catalog::RestoreMark(identity.cluster_id, plan.replaces)));
+  member.change_db = [&](bolt::WriteTx& tx) {
+    if (options.for_inspection) RETURN_IF_ERROR(PrepareForInspection(tx));
+    return snapshot::WriteRestoreMark(tx, catalog::RestoreMark(identity.cluster_id, plan.replaces));
+  };
   snapshot::RestoreObserver quiet;
   RETURN_IF_ERROR(snapshot::Restore(files, clock, std::move(member), quiet).status());
 
@@ -182,8 +185,10 @@ absl::StatusOr<NewClusterIds> MakeMember(base::Files& files, base::Clock& clock,
       .bump_revision = static_cast<uint64_t>(cluster.bump_to - facts.last_row_revision),
       .mark_compacted = true};
   ASSIGN_OR_RETURN(const snapshot::RestorePlan identity, snapshot::PlanRestore(files, options));
-  RETURN_IF_ERROR(snapshot::WriteRestoreMark(
-      files, clock, cluster.db_path, catalog::RestoreMark(identity.cluster_id, cluster.replaces)));
+  options.change_db = [&](bolt::WriteTx& tx) {
+    return snapshot::WriteRestoreMark(tx,
+                                      catalog::RestoreMark(identity.cluster_id, cluster.replaces));
+  };
   snapshot::RestoreObserver quiet;
   RETURN_IF_ERROR(snapshot::Restore(files, clock, std::move(options), quiet).status());
 

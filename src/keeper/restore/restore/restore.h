@@ -85,7 +85,7 @@ absl::StatusOr<Report> Run(base::Files& files, base::Clock& clock, base::Random&
 
 // All members of a new cluster from one db file, for hosts that cannot read the stores.
 struct NewCluster {
-  std::string db_path;  // a private file, which gets the restore's mark
+  std::string db_path;
   std::vector<cluster::Member> members;
   std::string token;
   int64_t bump_to = 0;

@@ -29,9 +29,10 @@ using ledger::BadCopy;
 // A sink that owns the file it writes, which is whole after Finish. `wrote` may be empty.
 class OwnFileSink final : public vault::Sink {
  public:
-  OwnFileSink(std::unique_ptr<base::File> file, std::function<void(uint64_t)> wrote,
-              base::Durability durability = base::Durability::kScratch)
-      : file_(std::move(file)), writer_(*file_, durability), wrote_(std::move(wrote)) {}
+  OwnFileSink(std::unique_ptr<base::File> file, std::function<void(uint64_t)> wrote)
+      : file_(std::move(file)),
+        writer_(*file_, base::Durability::kScratch),
+        wrote_(std::move(wrote)) {}
   absl::Status Write(std::string_view data) override { return Told(writer_.Write(data)); }
   absl::Status Finish() override { return Told(writer_.Flush()); }
 
