@@ -14,6 +14,8 @@ class FrozenLeaderTest : public ClusterTest {
   // Shorter than any election timeout, also after a heartbeat that was left out.
   static constexpr milliseconds kBelowTimeout{600};
 
+  static constexpr milliseconds kUntilHeartbeat{250};
+
   FrozenLeaderTest() { network_.round_trip = milliseconds(1); }
 
   void Run(base::Duration time) {
@@ -37,7 +39,7 @@ class FrozenLeaderTest : public ClusterTest {
                                base::Duration then = milliseconds(1500)) {
     Node& leader = Leader();
     Node& follower = Follower();
-    Run(milliseconds(50));
+    Run(kUntilHeartbeat);
     Put(follower, "k");
     Freeze(leader);
     const base::Duration frozen = clock_.now;
@@ -79,6 +81,7 @@ TEST_F(FrozenLeaderTest, NobodyProbesWithoutACallThatWaits) {
 
 TEST_F(FrozenLeaderTest, ALeaderWhosePortRespondsStays) {
   Start();
+  Run(kUntilHeartbeat);
   Node& leader = Leader();
   const Result read = BeginRead(Follower());
   leader.stopped = true;
@@ -91,6 +94,7 @@ TEST_F(FrozenLeaderTest, ALeaderWhosePortRespondsStays) {
 
 TEST_F(FrozenLeaderTest, ALeaderWhoseBytesArriveStays) {
   Start();
+  Run(kUntilHeartbeat);
   Node& leader = Leader();
   Write(Follower());
   Freeze(leader);
@@ -106,6 +110,7 @@ TEST_F(FrozenLeaderTest, WithoutAQuorumThatAgreesNoCallNoticesTheDoubt) {
   nodes_[0]->options.probes_silent_leader = false;
   Start();
   if (!nodes_[1]->member->is_leader()) MakeLeader(*nodes_[1]);
+  Run(kUntilHeartbeat);
   Freeze(*nodes_[1]);
   const Result read = BeginRead(*nodes_[2]);
   Run(kBelowTimeout);
@@ -115,8 +120,22 @@ TEST_F(FrozenLeaderTest, WithoutAQuorumThatAgreesNoCallNoticesTheDoubt) {
   EXPECT_FALSE(HasSuccessor(*nodes_[1]));
 }
 
+// It is etcd, or its timers were set.
+TEST_F(FrozenLeaderTest, ALeaderThatHasNotConsentedGetsTheElectionTimeout) {
+  nodes_[0]->options.probes_silent_leader = false;
+  Start();
+  if (!nodes_[0]->member->is_leader()) MakeLeader(*nodes_[0]);
+  Run(kUntilHeartbeat);
+  Write(Follower());
+  Freeze(*nodes_[0]);
+  Run(kBelowTimeout);
+  EXPECT_FALSE(HasSuccessor(*nodes_[0]));
+  EXPECT_EQ(network_.probes, 0u);
+}
+
 TEST_F(FrozenLeaderTest, AVoterThatStallsTooDoesNotAgree) {
   Start();
+  Run(kUntilHeartbeat);
   Node& leader = Leader();
   Node& voter = Other(leader, Follower());
   Write(Follower());
@@ -140,6 +159,7 @@ TEST_F(FrozenLeaderTest, ADistantLeaderGetsTenRoundTrips) {
 
 TEST_F(FrozenLeaderTest, ALeaderThatWasSlowLatelyMayBeSlowerStill) {
   Start();
+  Run(kUntilHeartbeat);
   Node& leader = Leader();
   Node& follower = Follower();
   for (const int pause_ms : {150, 450}) {

@@ -396,6 +396,9 @@ void RaftLoop::Send(std::vector<raft::Message> messages) {
       it->reject_hint = static_cast<uint64_t>(fitness);
     // etcd neither sets nor reads the field here either.
     if (it->type == raft::MessageType::kSnap) it->reject_hint = parts_.trust.disputed() ? 1 : 0;
+    // The leader's consent to LeaderProbe.
+    if (it->type == raft::MessageType::kHeartbeat)
+      it->reject_hint = parts_.options.probes_silent_leader ? 1 : 0;
     if (it->type != raft::MessageType::kSnap || MaySendDb(fitness)) {
       ++it;
       continue;

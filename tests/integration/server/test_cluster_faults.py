@@ -13,7 +13,8 @@ import time
 from pathlib import Path
 
 import pytest
-from engram_testing import pause, BIN, ROOT, Server, b64, free_port, wait_for
+from engram_testing import pause, BIN, ENGRAM, ROOT, Server, b64, free_port, wait_for
+from harness.programs import server_program
 from server_testing import http_get
 
 # Long enough that an overloaded machine causes no election of its own.
@@ -292,6 +293,15 @@ def test_followers_replace_a_frozen_leader_early(cluster):
     for node in wait_for("an early election", replaced_early):
         assert metric(node, 'engram_early_elections_total{cause="silent"') >= 1
     cluster.check_equal()
+
+
+def test_a_frozen_etcd_leader_gets_the_election_timeout(cluster):
+    """Once it wakes up, it would revoke the leases that its successor has renewed."""
+    etcd = cluster.start_new(3, programs=[server_program("etcd"), ENGRAM, ENGRAM]).nodes[0]
+    target = {"targetID": etcd.status()["header"]["member_id"]}
+    wait_for("etcd to lead", lambda: cluster.leader() is etcd or cluster.leader().call("/v3/maintenance/transfer-leadership", target) is None)
+    leader, followers = freeze_leader(cluster)
+    assert leader is etcd and not any(metric(node, "engram_early_elections_total") for node in followers)
 
 
 @pytest.mark.parametrize("flag", ["--election-timeout=1000", "--heartbeat-interval=100"])

@@ -24,6 +24,8 @@ constexpr base::Duration kProbeCheckGapMax = 3 * kProbeCheckInterval;
 
 void LeaderProbe::OnMessage(const raft::Message& message, base::Duration arrived) {
   OnHeard(message.from, arrived);
+  if (message.type == raft::MessageType::kHeartbeat && message.reject_hint != 0)
+    consenting_term_ = std::max(consenting_term_, message.term);
   if (message.type != raft::MessageType::kHeartbeatResp || message.index == 0 ||
       message.term != context_.node.term()) {
     return;
@@ -100,8 +102,8 @@ void LeaderProbe::CheckAt(base::Duration due) {
 
 // A member whose disk is stuck could not vote for the successor.
 bool LeaderProbe::MayDoubt(const std::vector<raft::NodeId>& voters) const {
-  return context_.options.pre_vote && voters.size() > 2 && !context_.status.stuck_on_disk &&
-         std::ranges::find(voters, context_.id) != voters.end();
+  return consenting_term_ == term_ && context_.options.pre_vote && voters.size() > 2 &&
+         !context_.status.stuck_on_disk && std::ranges::find(voters, context_.id) != voters.end();
 }
 
 peer::PeerFacts LeaderProbe::LeaderFacts() const {

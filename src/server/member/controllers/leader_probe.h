@@ -8,6 +8,8 @@
 //   it is back within an election timeout                be twice as patient for an hour
 //
 // Any byte from the leader ends a doubt. Until a quorum shares it, no call notices it.
+// Only a leader whose heartbeats consent is doubted: etcd wakes up and revokes leases that its
+// successor has renewed.
 // docs/decisions/0215 has the reasons.
 #pragma once
 
@@ -64,6 +66,7 @@ class LeaderProbe final : public Controller {
   FailureDetector& detector_;
   raft::NodeId leader_ = raft::kNoNode;
   raft::Term term_ = 0;
+  raft::Term consenting_term_ = 0;  // the newest whose leader has consented
   base::Duration heard_{};
   Doubt doubt_;
   uint64_t checks_ = 0;  // only the one that was scheduled last runs
