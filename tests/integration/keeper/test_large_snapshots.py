@@ -6,9 +6,12 @@ import os
 import pty
 import signal
 import subprocess
+import threading
+from types import SimpleNamespace
 
 import pytest
-from engram_testing import BIN
+from engram_testing import BIN, wait_for
+from harness.peer_proxy import PeerProxy
 from harness.readable import readable
 from rig import DAMAGED, KEEPER, compare, program, rng, spawn, tool
 
@@ -62,6 +65,31 @@ def test_damage_in_a_late_frame_leaves_nothing_behind(r):
     r.keeper.fails(DAMAGED, "get", "/large/0")
     assert set(r.folder.iterdir()) == before
     assert not [path for path in r.keeper.state_dir.rglob("*") if path.stat().st_size >= 1 << 20]
+
+
+def test_a_restore_is_published_only_once_it_has_told_what_is_lost(r):
+    r.client.put("/key", "value")
+    r.keeper.ok("backup")
+    held, released, target = threading.Event(), threading.Event(), r.folder / "restored"
+
+    def hold_the_comparison(piece):
+        if b"HashKV" in piece:
+            held.set()
+            released.wait(60)
+        return piece
+
+    with contextlib.closing(PeerProxy(SimpleNamespace(peer_port=r.member.client_port, hex_id=""), set())) as proxy:
+        proxy.change = hold_the_comparison
+        r.keeper.configure(endpoints=[f"http://127.0.0.1:{proxy.port}"])
+        restore = r.keeper.begin("restore", "--data-dir", str(target))
+        wait_for("the member to be built", lambda: (r.folder / "restored.restoring/data/member").exists() or target.exists())
+        assert held.wait(60)
+        published_meanwhile = target.exists()
+        released.set()
+        printed = restore.communicate(timeout=60)[0]
+    assert restore.returncode == 0 and (target / "member").exists(), printed
+    # On an overloaded machine the comparison may have timed out by then.
+    assert "cannot be compared" in printed or not published_meanwhile, printed
 
 
 @pytest.mark.parametrize("which", ["engramctl", "engram-keeper"])

@@ -10,6 +10,7 @@
 #include <vector>
 
 #include "agent/history.h"
+#include "base/progress.h"
 #include "base/status.h"
 #include "ops/host.h"
 #include "ops/import.h"
@@ -61,6 +62,12 @@ absl::StatusOr<RestoreResult> Restore(const Context& context, const RestoreReque
   const std::future<void> told =
       std::async(compares ? std::launch::async : std::launch::deferred, tell_plan);
   if (!compares) told.wait();
+  // Whoever interrupts the command before it has told its plan must find nothing restored.
+  options.before_publishing = [&](uint64_t) {
+    const base::Progress progress("comparing");
+    told.wait();
+    return absl::OkStatus();
+  };
 
   RecordingFetcher fetcher(context, backups, sources);
   auto report = restore::Run(context.env.files, context.env.clock, context.env.random, fetcher,
