@@ -4,6 +4,7 @@
 #include <string_view>
 #include <vector>
 
+#include "base/bus_error.h"
 #include "base/large_buffers.h"
 #include "base/progress.h"
 #include "base/standard_streams.h"
@@ -14,6 +15,7 @@
 int main(int argc, char** argv) {
   if (!base::OpenStandardStreams()) return 1;
   if (build_info::PrintVersionIfRequested("engramctl", argc, argv)) return 0;
+  base::ExitOnBusError();
   base::ShowProgressOnTerminal();
   base::ReuseLargeBuffers();
   client::FollowRenewedCertificates();  // watch, lock and make-mirror outlive certificates

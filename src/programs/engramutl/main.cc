@@ -6,6 +6,7 @@
 #include <string_view>
 #include <vector>
 
+#include "base/bus_error.h"
 #include "base/progress.h"
 #include "base/standard_streams.h"
 #include "build_info/build_info.h"
@@ -80,6 +81,7 @@ int main(int argc, char** argv) {
   program = program.substr(program.rfind('/') + 1);
   if (const absl::Status status = engramutl::ConfigureLogging(); !status.ok())
     return engramutl::FailWith(status);
+  base::ExitOnBusError();
   base::ShowProgressOnTerminal();
   const std::vector<std::string> arguments(argv + (argc > 0 ? 1 : 0), argv + argc);
   return engramctl::RunCommandLine(engramutl::RootCommand(), program, arguments);

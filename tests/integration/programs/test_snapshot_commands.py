@@ -1,11 +1,14 @@
 """`snapshot status` and `snapshot restore` as runbooks write them, with engramctl; and subcommands that do not exist."""
+import fcntl
 import gzip
 import os
+import signal
 import subprocess
 import zipfile
+from pathlib import Path
 
 import pytest
-from engram_testing import BIN, Server, b64
+from engram_testing import BIN, Server, b64, wait_for
 
 
 def run(program, *args, cwd=None, **environment):
@@ -29,6 +32,16 @@ def test_status_prints_what_engramutl_prints(snapshot):
                      run("engramctl", "snapshot", "status", snapshot, ETCDCTL_WRITE_OUT=form)):
             assert (done.returncode, done.stdout) == (0, expected)
             assert done.stderr.count("\n") == 1 and "engramutl snapshot status" in done.stderr
+
+
+@pytest.mark.parametrize("program", ["engramutl", "engramctl"])
+def test_a_page_that_cannot_be_read_gets_a_line(snapshot, program):
+    with snapshot.open() as locked:
+        fcntl.flock(locked, fcntl.LOCK_EX)
+        with subprocess.Popen([f"{BIN}/{program}", "snapshot", "status", snapshot], stderr=subprocess.PIPE, text=True) as tool:
+            wait_for("its handler", lambda: int(Path(f"/proc/{tool.pid}/status").read_text().split("SigCgt:")[1].split()[0], 16) >> (signal.SIGBUS - 1) & 1)
+            tool.send_signal(signal.SIGBUS)
+            assert "cannot be read: it was truncated" in tool.stderr.read() and tool.wait() == 1
 
 
 def test_restore_takes_the_flags_of_a_runbook(snapshot, tmp_path, adopt):
