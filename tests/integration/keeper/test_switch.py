@@ -53,7 +53,7 @@ def test_recover_brings_a_new_host_the_image_of_a_switch(tmp_path):
         site.switch("--to=engram")
         plane, name = site.plane, f"etcd:3.7.3-engram.{version()}"
         plane.put("/kept")
-        site.hosts[0].sh("engram-keeper bundle take; engram-keeper backup")
+        site.hosts[0].sh("engram-keeper backup")
         flag = move(plane, site.hosts[0].wipe())
         (new,) = plane.members
         new.sh(f"mkdir -p {MANIFESTS}")  # as the kubelet's package does

@@ -239,6 +239,14 @@ class Planner {
 
   void AddLastChecks(const Node& driller) {
     Add(FinalCheckStep(survey_.nodes, target_.server));
+    std::vector<const Node*> bundling;
+    for (const Node& node : survey_.nodes) {
+      if (HasKeeper(node, request_.cluster) && !provision::ProgramsVersion(node).empty() &&
+          !node.keeper->FindCluster(request_.cluster)->bundle.paths.empty()) {
+        bundling.push_back(&node);
+      }
+    }
+    if (!bundling.empty()) Add(BundleStep(bundling, request_.cluster));
     if (!seen_.is_protected &&
         !(survey_.unfinished && survey_.unfinished->notes.contains(kWasProtectedNote))) {
       plan_.warnings.emplace_back(

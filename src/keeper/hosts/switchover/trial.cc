@@ -103,6 +103,17 @@ engine::Step BackupStep(const engine::Node& node, const std::string& cluster) {
       .tasks = {LongScript(node, provision::HostFunctions() + line, line, "every store has it")}};
 }
 
+engine::Step BundleStep(std::span<const engine::Node* const> nodes, const std::string& cluster) {
+  engine::Step step{.title = "Bundle the hosts' changed files"};
+  for (const engine::Node* node : nodes) {
+    const std::string line = provision::KeeperCommand(node->setup, "bundle take", cluster);
+    // Status 3: it is stored, but has failed a check, which is for the keeper's verdict to report.
+    step.tasks.push_back(LongScript(*node, provision::HostFunctions() + line + " || [ $? = 3 ]",
+                                    line, "every store has it"));
+  }
+  return step;
+}
+
 engine::Step DrillStep(const Change& change, const Server& target, const std::string& cluster) {
   const std::string line = provision::KeeperCommand(change.node->setup, "drill run", cluster);
   const std::string script = fmt::format("{}drill() {{ {} \"$@\"; }}\n{}",

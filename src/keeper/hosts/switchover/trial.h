@@ -19,6 +19,9 @@ engine::Step FlagsStep(std::span<const Change> changes, const Server& target);
 // By the keeper of that node.
 engine::Step BackupStep(const engine::Node& node, const std::string& cluster);
 
+// By the keepers of these nodes. `recover` takes a member's program from its host's newest bundle.
+engine::Step BundleStep(std::span<const engine::Node* const> nodes, const std::string& cluster);
+
 // A drill of the newest backup on the program, by the keeper of the change's node.
 engine::Step DrillStep(const Change& change, const Server& target, const std::string& cluster);
 
