@@ -63,7 +63,7 @@ TEST_F(FrozenLeaderTest, AnyForwardedCallOfOneFollowerHasItReplaced) {
   Grant(Leader(), 7, 1000);
   EXPECT_THAT(TimeToReplace(Write), IsBetween(250, 310));
   EXPECT_THAT(TimeToReplace(BeginRead), IsBetween(250, 310));
-  const auto renew = [](Node& via) { via.member->leases().Renew(7, nullptr, [](auto) {}); };
+  const auto renew = [](Node& via) { via.member->leases().Renew(7, nullptr, [](const auto&) {}); };
   EXPECT_THAT(TimeToReplace(renew), IsBetween(250, 310));
 }
 
