@@ -229,6 +229,8 @@ def test_a_damaged_leader_hands_over_before_a_wiped_member_needs_its_db(cluster:
 def leave_behind(cluster: Cluster) -> Node:
     """Returns a stopped member that needs a snapshot."""
     *_, behind = cluster.start_new(3, args=[*QUICK, "--snapshot-count=20", "--snapshot-catchup-entries=5"]).nodes
+    # As in etcd, the first version is decided only while all members respond.
+    wait_for("the storage version", lambda: cluster.leader().status().get("storageVersion"))
     behind.stop()
     fill(cluster.leader())
     return behind
