@@ -313,6 +313,14 @@ def test_a_wrong_kit_or_a_store_in_use_changes_nothing(site):
     assert digests(untouched[0]) == before[0] and digests(untouched[3]) == before[3]
 
 
+def test_a_name_of_the_kit_is_not_given_to_a_second_cluster_in_another_store(site):
+    site.add_cluster("trade").back_up("trade", "1")
+    init = ["init", "--endpoints", site.members["trade"].url, "--name", "trade", "--store", "elsewhere", "--dir", "other", "--kit", site.kit]
+    assert "has a cluster `trade` already" in site.run(*init, code=UNSAFE).err and not (site.folder / "other/identity").exists()
+    shutil.rmtree(site.folder / "store")
+    site.run(*init)
+
+
 def test_one_configuration_of_several_clusters_gets_one_kit(site):
     site.add_cluster("trade")
     config = site.keepers["trade"][0]
