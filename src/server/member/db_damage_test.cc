@@ -44,11 +44,13 @@ TEST(DbDamageTest, AnEntryThatMeetsDamageLeavesNoPartOfItself) {
   FillDb(t);
   const int64_t revision = t.member->store().current_revision();
   DamageValue(t);
-  pb::DeleteRangeRequest request;
-  request.set_key("k");
-  request.set_range_end("l");
-  request.set_prev_kv(true);
-  t.member->Propose(RequestKind::kDeleteRange, request.SerializeAsString(),
+  pb::TxnRequest request;
+  request.add_success()->mutable_request_put()->set_key("a");
+  pb::DeleteRangeRequest& deletion = *request.add_success()->mutable_request_delete_range();
+  deletion.set_key("k");
+  deletion.set_range_end("l");
+  deletion.set_prev_kv(true);
+  t.member->Propose(RequestKind::kTxn, request.SerializeAsString(),
                     std::make_unique<CallbackProposal>(nullptr));
   ASSERT_OK(t.Until([&] { return !t.observer.fatal.ok(); }));
   EXPECT_EQ(t.member->store().current_revision(), revision);
