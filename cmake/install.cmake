@@ -44,9 +44,9 @@ engram_install_compat_link(engram etcd)
 engram_install_compat_link(engramctl etcdctl)
 engram_install_compat_link(engramutl etcdutl)
 engram_install_unit(deploy/systemd/engram.service server)
-# docs/ and deploy/ stay side by side, so that the links between them work.
+# docs/ and deploy/ stay side by side, so that the links between them work. The chart is a package of its own.
 install(FILES CHANGELOG.md DESTINATION ${engram_share} COMPONENT server)
-install(DIRECTORY docs deploy DESTINATION ${engram_share} COMPONENT server REGEX "/(docs|deploy)/keeper$" EXCLUDE)
+install(DIRECTORY docs deploy DESTINATION ${engram_share} COMPONENT server REGEX "/(docs/keeper|deploy/keeper|deploy/chart)$" EXCLUDE)
 
 engram_install_program(engram-keeper keeper)
 engram_install_unit(deploy/keeper/engram-keeper.service keeper)

@@ -6,6 +6,7 @@ import tempfile
 from collections.abc import Callable
 from pathlib import Path
 
+from chart import build_chart
 from deb import build_debs
 from image import FULL, SERVER, build_image, build_rootfs, sha256
 from libraries import Libraries
@@ -29,6 +30,8 @@ def build_format(name: str, builds: list[Build], work: Path, out: Path) -> None:
         (work / build.architecture).mkdir()
     if name == "rootfs":
         build_rootfs(FULL, builds[0], out / "rootfs")
+    elif name == "chart":
+        build_chart(builds[0], work, out)
     elif name in IMAGES:
         build_image(IMAGES[name], builds, work, out)
     else:
@@ -41,7 +44,7 @@ def main() -> None:
     parser.add_argument("--also", type=Path, action="append", default=[], help="the build directory of another architecture")
     parser.add_argument("build", type=Path)
     parser.add_argument("out", type=Path)
-    parser.add_argument("formats", nargs="*", default=[*PER_ARCHITECTURE, *IMAGES])
+    parser.add_argument("formats", nargs="*", default=[*PER_ARCHITECTURE, *IMAGES, "chart"])
     arguments = parser.parse_args()
 
     os.umask(0o022)

@@ -1,0 +1,1 @@
+../../keeper/alerts.yaml

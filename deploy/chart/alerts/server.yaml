@@ -1,0 +1,1 @@
+../../alerts/engram.rules.yaml
