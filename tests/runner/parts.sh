@@ -71,7 +71,8 @@ part_long_run() {
 part_lab() {
   need_programs
   need_earlier_releases
-  each test 1 tests/lab -s
+  each test 1 tests/lab -s --ignore tests/lab/test_chart_releases.py
+  each file 1 tests/lab/test_chart_releases.py -s # its tests share one lab
 }
 
 part_interop() {

@@ -57,14 +57,20 @@ def etcd_image(name, etcd):
     return oci_archive([name], {"/usr/local/bin/etcd": etcd}, {"Env": ["PATH=/usr/local/bin"]})
 
 
-def engram_image(bin_dir, kind="image"):
-    """What scripts/package makes of these programs: (the image's name, the archive)."""
+def package(bin_dir, kind):
+    """What scripts/package makes of these programs: (the file's name, its content)."""
     with tempfile.TemporaryDirectory() as work:
         Path(work, "bin").symlink_to(bin_dir)
         # It names the compiler whose libraries go into the image.
         Path(work, "CMakeCache.txt").symlink_to(Path(BIN, "engram").resolve().parent.parent / "CMakeCache.txt")
         subprocess.run([sys.executable, "-B", ROOT / "packaging/dist.py", work, f"{work}/out", kind], check=True, stdout=subprocess.DEVNULL)
-        (archive,) = Path(work, "out").glob("*.tar")
-        with tarfile.open(archive) as opened:
-            (entry,) = json.load(opened.extractfile("index.json"))["manifests"]
-        return entry["annotations"]["io.containerd.image.name"], archive.read_bytes()
+        (file,) = Path(work, "out").glob("engram-*")
+        return file.name, file.read_bytes()
+
+
+def engram_image(bin_dir, kind="image"):
+    """The same for an image: (the image's name, the archive)."""
+    _, archive = package(bin_dir, kind)
+    with tarfile.open(fileobj=io.BytesIO(archive)) as opened:
+        (entry,) = json.load(opened.extractfile("index.json"))["manifests"]
+    return entry["annotations"]["io.containerd.image.name"], archive

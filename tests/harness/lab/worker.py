@@ -28,7 +28,7 @@ class Worker:
     def __init__(self, lab):
         self.lab, self.numbers = lab, itertools.count(1)
         self.host, via = lab.new_host(archives="pause"), lab.nodes[0]
-        self.load_images()
+        self.load_images(self.host)
         self.host.sh(f"{via.sh('kubeadm token create --print-join-command').strip()} --skip-phases=preflight")
         self.host.write("/etc/kube-proxy.conf", via.sh("kubeadm kubeconfig user --config kubeadm.yaml --client-name system:kube-proxy"))
         shutil.copytree(debian_packages(*PACKAGES), lab.files / "pod-network", symlinks=True)
@@ -40,12 +40,12 @@ class Worker:
                    kubectl -n kube-system patch deployment coredns -p '{json.dumps({"spec": here})}'""")
         self.apply(deployment("client", "while :; do sleep 999; done"))
 
-    def load_images(self):
+    def load_images(self, host):
         busybox = self.lab.network.packages / "bin/busybox"
         for archive in (images.oci_archive([BUSYBOX], {"/bin/sh": busybox, "/bin/busybox": busybox}, {"Env": ["PATH=/bin"]}),
                         images.oci_archive([COREDNS], {"/coredns": coredns()}, {"Entrypoint": ["/coredns"]})):
-            self.host.path("/root/image.tar").write_bytes(archive)
-            self.host.sh("ctr -n k8s.io images import image.tar; rm image.tar")
+            host.path("/root/image.tar").write_bytes(archive)
+            host.sh("ctr -n k8s.io images import image.tar; rm image.tar")
 
     def apply(self, *objects):
         node = self.lab.nodes[0]
