@@ -447,6 +447,15 @@ std::vector<Flag> MakeFlags() {
       {"engram-cluster-record", FlagType::kString, String(M(cluster_record)), "", kUnsafe,
        "File outside the data directory in which the member records its peers, so that it founds "
        "no new cluster after losing its data."},
+      {"engram-statefulset", FlagType::kString, String(M(statefulset)), "", kUnsafe,
+       "The StatefulSet of this pod, which then founds, joins and leaves its cluster by itself."},
+      {"engram-root-password-file", FlagType::kString, String(M(root_password_file)), "", kUnsafe,
+       "In a StatefulSet: file with root's password. Auth is on before a client is served."},
+      {"engram-backups", FlagType::kBool, Bool(M(backups)), "", kUnsafe,
+       "In a StatefulSet: engram-keeper is configured, and is asked for backups."},
+      {"engram-restore", FlagType::kString, String(M(restore)), "", kUnsafe,
+       "In a StatefulSet: what to restore if no pod has data: latest (default), never, a time, a "
+       "revision or a snapshot's absolute path."},
       {"engram-scrub-interval", FlagType::kDuration, Duration(M(scrub_interval)), "", kUnsafe,
        "How often the db and the WAL are read from the disk and verified (default 24h)."},
       {"engram-salvage-db", FlagType::kBool, Bool(M(salvage_db)), "", kUnsafe,

@@ -197,10 +197,12 @@ int Run(const std::vector<std::string>& args, const std::string& program) {
 
   std::atomic<int> taken{0};
   std::atomic<bool> removed{false};
+  std::atomic<bool> has_failed{false};
   Server server(config, command_line, Die, [&removed] {
     removed.store(true);
     ::kill(::getpid(), SIGTERM);  // taken by the thread below
   });
+  if (const absl::Status entered = server.EnterPod(); !entered.ok()) return refuse(entered);
   std::thread waiter([&] {
     constexpr timespec kBetweenLooks{.tv_sec = 60, .tv_nsec = 0};
     int signal = -1;
@@ -208,11 +210,13 @@ int Run(const std::vector<std::string>& args, const std::string& program) {
       signal = ::sigtimedwait(&signals, nullptr, &kBetweenLooks);
       if (signal < 0) base::GiveBackFreeMemory();
     }
+    server.AwaitStop([&] { return removed.load() || has_failed.load(); });
     if (taken.exchange(signal) != 0) return;
     if (!server.Interrupt() && !removed.load()) ::_exit(end_by(signal));
   });
   const absl::Status start = server.Run();
   if (!start.ok() && taken.load() == 0) {
+    has_failed.store(true);
     // NOLINTNEXTLINE(bugprone-bad-signal-to-kill-thread): that thread waits for it
     ::pthread_kill(waiter.native_handle(), SIGTERM);
     waiter.join();

@@ -16,6 +16,7 @@
 #include "member/lost_log.h"
 #include "net/lookup.h"
 #include "peer_options.h"
+#include "pods/real_release.h"
 #include "replace/remote.h"
 #include "space/report.h"
 
@@ -29,8 +30,20 @@ constexpr base::Duration kNewFounderTime = std::chrono::minutes(1);
 
 // A member has no certificate for the client ports of the others, so it tries the two that it has.
 replace::RemoteOptions RemoteOptionsOf(const Config& config) {
-  replace::RemoteOptions options{.peer_client = PeerClientOptions(config),
-                                 .credentials_file = config.autopilot_credentials_file};
+  replace::RemoteOptions options{
+      .peer_client = PeerClientOptions(config),
+      .credentials_advice =
+          config.statefulset.empty()
+              ? "Give them with --engram-autopilot-credentials-file, or replace the member by hand"
+              : "Put the cluster's root password into the Secret that the chart's values name"};
+  if (const std::string& file = config.autopilot_credentials_file; !file.empty()) {
+    options.credentials = [file] { return replace::ReadCredentials(file); };
+  } else if (const std::string& root = config.root_password_file; !root.empty()) {
+    options.credentials = [root]() -> absl::StatusOr<replace::Credentials> {
+      ASSIGN_OR_RETURN(std::string password, pods::ReadRootPassword(root));
+      return replace::Credentials{.user = "root", .password = std::move(password)};
+    };
+  }
   const TransportSecurity& tls = config.client_tls;
   net::HttpClientOptions as_peer = options.peer_client;
   as_peer.tls.allowed_common_names.clear();
@@ -53,8 +66,10 @@ absl::Status RemovedAtStart() {
 
 }  // namespace
 
-SelfReplacement::SelfReplacement(const Config& config, const net::Interrupt& interrupt)
+SelfReplacement::SelfReplacement(const Config& config, const net::Interrupt& interrupt,
+                                 pods::Pod* pod)
     : interrupt_(interrupt),
+      pod_(pod),
       others_(replace::NewRemote(RemoteOptionsOf(config), callers_, interrupt)) {
   // An empty member asks its own URLs too, once the peers have named them. A slow resolver must not
   // cost that start a second wait.
@@ -71,10 +86,11 @@ SelfReplacement::SelfReplacement(const Config& config, const net::Interrupt& int
   }
 }
 
-absl::StatusOr<bool> SelfReplacement::Prepare(std::optional<replace::Cause> found,
-                                              std::optional<base::Duration> patience,
-                                              member::MemberOptions* options) {
-  const auto kind = replace::PrepareStart(found, *others_, options, patience);
+absl::StatusOr<replace::StartKind> SelfReplacement::Prepare(std::optional<replace::Cause> found,
+                                                            std::optional<base::Duration> patience,
+                                                            member::MemberOptions* options) {
+  if (pod_ != nullptr) return pod_->PrepareStart(found, patience, *others_, options);
+  auto kind = replace::PrepareStart(found, *others_, options, patience);
   if (!kind.ok()) {
     return base::MakeStatus(absl::StatusCode::kFailedPrecondition,
                             "this member has no usable data in {}, and autopilot cannot replace "
@@ -82,7 +98,7 @@ absl::StatusOr<bool> SelfReplacement::Prepare(std::optional<replace::Cause> foun
                             options->data_dir, base::Message(kind.status()));
   }
   founded_ = *kind == replace::StartKind::kFirstStart && !options->join_existing;
-  return *kind == replace::StartKind::kJoin;
+  return kind;
 }
 
 absl::Status SelfReplacement::Finish(member::Member& member) {
@@ -90,6 +106,7 @@ absl::Status SelfReplacement::Finish(member::Member& member) {
     RETURN_IF_ERROR(loss());
     return replace::StandingOf(member);
   };
+  if (pod_ != nullptr) RETURN_IF_ERROR(pod_->Admit(member, [this] { return loss(); }));
   RETURN_IF_ERROR(replace::FinishStart(member.options(), member.id(), *others_, standing));
   const base::MutexLock lock(mutex_);
   serving_ = true;
@@ -145,6 +162,8 @@ void ExportReplacements(const member::MemberOptions& options, base::Metrics& met
   // FinishStart reports a damaged one.
   replace::Journal journal =
       replace::ReadJournal(*options.files, options.data_dir).value_or(replace::Journal());
+  std::erase_if(journal.replacements,
+                [](const replace::Replacement& one) { return one.cause == replace::Cause::kNew; });
   const base::Duration last =
       journal.replacements.empty() ? base::Duration{} : journal.replacements.back().time;
   space::LastActionGauge(metrics, "replace").Set(std::chrono::duration<double>(last).count());

@@ -10,6 +10,7 @@
 #include "config.h"
 #include "member/member.h"
 #include "net/http_client.h"
+#include "pods/pod.h"
 #include "replace/callers.h"
 #include "replace/replace.h"
 
@@ -17,15 +18,16 @@ namespace engram {
 
 class SelfReplacement {
  public:
-  // Requires that SetUpTls has filled in `config`. `interrupt` outlives this.
-  SelfReplacement(const Config& config, const net::Interrupt& interrupt);
+  // Requires that SetUpTls has filled in `config`. `interrupt` and `pod` outlive this; `pod` is
+  // null outside a StatefulSet.
+  SelfReplacement(const Config& config, const net::Interrupt& interrupt, pods::Pod* pod);
 
   replace::Callers& callers() { return callers_; }
 
-  // Before the member starts; see replace::PrepareStart. Returns whether it joins under a new id.
-  absl::StatusOr<bool> Prepare(std::optional<replace::Cause> found,
-                               std::optional<base::Duration> patience,
-                               member::MemberOptions* options);
+  // Before the member starts; see replace::PrepareStart.
+  absl::StatusOr<replace::StartKind> Prepare(std::optional<replace::Cause> found,
+                                             std::optional<base::Duration> patience,
+                                             member::MemberOptions* options);
   // Before it serves clients; see replace::FinishStart.
   absl::Status Finish(member::Member& member);
   // While it serves. Returns the loss, or OK after an interrupt.
@@ -39,6 +41,7 @@ class SelfReplacement {
 
  private:
   const net::Interrupt& interrupt_;
+  pods::Pod* const pod_;
   replace::Callers callers_{base::SystemClock()};
   const std::unique_ptr<replace::Others> others_;
   bool founded_ = false;

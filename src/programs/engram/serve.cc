@@ -17,6 +17,7 @@
 #include "experimental_flags.h"
 #include "flags.h"
 #include "host.h"
+#include "in_pod.h"
 #include "ineffective_flags.h"
 #include "listeners.h"
 #include "member/db_damage.h"
@@ -60,9 +61,12 @@ class PeerDoor final : public net::HttpHandler {
   void Open(net::HttpHandler& handler) { handler_.store(&handler, std::memory_order_release); }
   // Before the port opens. `callers` outlives the listeners.
   void NoteCallsIn(replace::Callers& callers) { callers_ = &callers; }
+  // The same. Null outside a StatefulSet.
+  void TellStateOf(const InPod* in_pod) { in_pod_ = in_pod; }
   void OnRequest(std::shared_ptr<net::HttpExchange> exchange) override {
     if (api::IsFromLocalBrowser(*exchange))
       return exchange->Respond(403, "text/plain; charset=utf-8", "this port is for members\n");
+    if (in_pod_ != nullptr && in_pod_->Serves(*exchange)) return;
     if (callers_ != nullptr) callers_->Note(*exchange);
     if (net::HttpHandler* handler = handler_.load(std::memory_order_acquire)) {
       handler->OnRequest(std::move(exchange));
@@ -74,6 +78,7 @@ class PeerDoor final : public net::HttpHandler {
  private:
   std::atomic<net::HttpHandler*> handler_{nullptr};
   replace::Callers* callers_ = nullptr;
+  const InPod* in_pod_ = nullptr;
 };
 
 // Whether a first start ended before the members that it had discovered were in the log. A log that
@@ -164,6 +169,7 @@ struct Server::Parts {
   std::unique_ptr<Repeating> certificate_watch;
   std::unique_ptr<Repeating> data_watch;
   std::unique_ptr<Repeating> membership_watch;
+  std::unique_ptr<Repeating> pod_watch;
   std::unique_ptr<net::UrlMatcher> url_matcher;
   std::unique_ptr<peer::HttpTransport> transport;
   std::unique_ptr<api::ServerMetrics> server_metrics;
@@ -203,6 +209,15 @@ Server::Server(Config config, std::vector<std::string> command_line,
 
 Server::~Server() { Stop(); }
 
+absl::Status Server::EnterPod() {
+  ASSIGN_OR_RETURN(in_pod_, InPod::Create(config_, interrupted_));
+  return absl::OkStatus();
+}
+
+void Server::AwaitStop(const std::function<bool()>& has_ended) {
+  if (in_pod_ != nullptr) in_pod_->AwaitStop(has_ended);
+}
+
 absl::Status Server::Run() {
   using replace::Action;
   Config given = config_;    // a start fills in what it generates
@@ -231,6 +246,8 @@ absl::Status Server::Run() {
     if (ending.fault == member::Fault::kDisputedDb) {
       LOG_WARN("autopilot restarts the member to check a db that it has received",
                {"error", ended});
+    } else if (ending.fault == member::Fault::kLostPeers) {
+      LOG_WARN("autopilot restarts the member as a cluster of one", {"error", ended});
     } else if (action == Action::kReopen) {
       LOG_ERROR("the db file is damaged; autopilot restarts the member to repair it",
                 {"error", ended});
@@ -313,8 +330,10 @@ absl::Status Server::Start() {
   p.server_metrics =
       std::make_unique<api::ServerMetrics>(p.metrics, MetricsOptionsOf(config_, gates));
   if (config_.autopilot && !config_.force_new_cluster) {
-    p.replacement = std::make_unique<SelfReplacement>(config_, interrupted_);
+    p.replacement = std::make_unique<SelfReplacement>(
+        config_, interrupted_, in_pod_ == nullptr ? nullptr : &in_pod_->pod());
     p.peer_door.NoteCallsIn(p.replacement->callers());
+    p.peer_door.TellStateOf(in_pod_.get());
   }
   p.server_metrics->on_fatal = [this, &p](const absl::Status& error) {
     if (p.replacement == nullptr || !p.replacement->TakesFatal(error)) fatal_(error);
@@ -350,6 +369,7 @@ absl::Status Server::Start() {
       CorruptionCheckOptionsOf(config_, gates, /*restarted=*/true).at_start;
   if (config_.autopilot) p.member_options->usage_meter = &p.usage_meter;
   RETURN_IF_ERROR(OpenMember());
+  if (in_pod_ != nullptr) p.pod_watch = in_pod_->Watch(*p.member, p.server_metrics->on_fatal);
   // It may lead from now on, but serves no client until it has been defragmented and checked.
   p.member->lessor().HoldAll();
   const auto end_clients = [&p] {
@@ -430,10 +450,10 @@ absl::StatusOr<bool> Server::PrepareReplacement() {
     patience = std::max(repairs_.PauseAt(base::SystemClock().Monotonic()),
                         kRepairRetryElections * p.member_options->election_timeout());
   }
-  ASSIGN_OR_RETURN(const bool joins_anew,
+  ASSIGN_OR_RETURN(const replace::StartKind kind,
                    p.replacement->Prepare(supervisor_.loss(), patience, &*p.member_options));
   supervisor_.OnPrepared();
-  return joins_anew;
+  return kind == replace::StartKind::kJoin;
 }
 
 absl::Status Server::OpenMember() {
@@ -459,6 +479,8 @@ void Server::Stop() {
   p.stopped = true;
   LOG_INFO("closing etcd server", {"name", config_.name}, {"data-dir", config_.data_dir});
   constexpr base::Duration kGrace = std::chrono::milliseconds(500);
+  p.pod_watch.reset();
+  if (in_pod_ != nullptr) in_pod_->pod().OnClosed();
   p.data_watch.reset();
   p.membership_watch.reset();
   p.corruption_checker.reset();

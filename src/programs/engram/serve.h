@@ -17,6 +17,7 @@
 namespace engram {
 
 class DamageRecord;
+class InPod;
 
 class Server {
  public:
@@ -27,6 +28,11 @@ class Server {
          std::function<void(const absl::Status&)> fatal, std::function<void()> removed);
   ~Server();
 
+  // Before any other call. Does nothing without --engram-statefulset.
+  absl::Status EnterPod();
+  // Any thread, between SIGTERM and Interrupt. In a pod, it waits while the cluster needs the
+  // member.
+  void AwaitStop(const std::function<bool()>& has_ended);
   // Returns once clients are served. With autopilot it returns only after Interrupt, and meanwhile
   // starts the member anew if it loses its data. Errors have etcd's texts.
   absl::Status Run();
@@ -56,6 +62,7 @@ class Server {
   replace::Supervisor supervisor_;
   const std::unique_ptr<DamageRecord> damage_;
   repair::History repairs_;
+  std::unique_ptr<InPod> in_pod_;  // null outside a StatefulSet
   std::unique_ptr<Parts> parts_;
 };
 

@@ -7,6 +7,7 @@
 #include "base/log.h"
 #include "base/status.h"
 #include "flags.h"
+#include "in_pod.h"
 #include "net/tls.h"
 
 namespace engram {
@@ -274,6 +275,7 @@ absl::Status Validate(const Config& c) {
     return Invalid(fmt::format("--compact-hash-check-time must be >0 (set to {})",
                                base::DurationText(c.compact_hash_check_time)));
   }
+  RETURN_IF_ERROR(ValidatePodFlags(c));
   return CheckTls(c);
 }
 

@@ -1,3 +1,3 @@
-foreach(library space repair replace)
+foreach(library space repair replace pods)
   add_subdirectory(${library})
 endforeach()

@@ -13,7 +13,7 @@ namespace {
 base::StatusMark MarkOf(Fault fault) {
   constexpr std::array kNames = {"engram/damaged-db",  "engram/unusable-db", "engram/wrong-db",
                                  "engram/damaged-log", "engram/lost-log",    "engram/removed",
-                                 "engram/disputed-db"};
+                                 "engram/disputed-db", "engram/lost-peers"};
   return {kNames.at(static_cast<size_t>(fault))};
 }
 

@@ -17,10 +17,11 @@ enum class Fault : uint8_t {
   kLostLog,     // the cluster knows more of the log than the member
   kRemoved,     // the files are those of an id that was removed
   kDisputedDb,  // it has received the db of a member that is disputed, and has not installed it
+  kLostPeers,   // a majority has lost its data, and a person has chosen this member to go on
 };
 inline constexpr Fault kFaults[] = {Fault::kDamagedDb,  Fault::kUnusableDb, Fault::kWrongDb,
                                     Fault::kDamagedLog, Fault::kLostLog,    Fault::kRemoved,
-                                    Fault::kDisputedDb};
+                                    Fault::kDisputedDb, Fault::kLostPeers};
 
 // OK stays OK.
 absl::Status WithFault(Fault fault, absl::Status error);

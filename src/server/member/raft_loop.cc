@@ -450,6 +450,10 @@ void RaftLoop::PublishStatus() {
   constexpr auto kOrder = std::memory_order_release;
   MemberStatus& status = parts_.status;
   const bool leads = node_->role() == raft::Role::kLeader;
+  if (node_->lead() == raft::kNoNode) {
+    status.leaderless_last_term.store(node_->last_term(), kOrder);
+    status.leaderless_last_index.store(node_->last_index(), kOrder);
+  }
   status.is_leader.store(leads, kOrder);
   status.leader.store(node_->lead(), kOrder);
   status.term.store(node_->term(), kOrder);

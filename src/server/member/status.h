@@ -14,6 +14,9 @@ struct MemberStatus {
   std::atomic<uint64_t> term{0};
   std::atomic<bool> is_leader{false};
   std::atomic<uint64_t> committed_index{0};
+  // The last entry of the log. Current only while there is no leader.
+  std::atomic<uint64_t> leaderless_last_term{0};
+  std::atomic<uint64_t> leaderless_last_index{0};
   // The last committed entry that this member's WAL has synced. The db file holds none above it.
   std::atomic<uint64_t> synced_index{0};
   std::atomic<uint64_t> snapshot_index{0};  // of the newest snapshot in the WAL, own or received

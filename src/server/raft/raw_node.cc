@@ -247,6 +247,7 @@ Index RawNode::commit_index() const { return machine_->log().committed(); }
 Index RawNode::durable_commit_index() const { return machine_->log().durable_committed(); }
 Index RawNode::applied_index() const { return machine_->log().applied(); }
 Index RawNode::last_index() const { return machine_->log().last_index(); }
+Term RawNode::last_term() const { return machine_->log().LastId().term; }
 bool RawNode::HasCommittedInTerm() const { return machine_->HasCommittedInTerm(); }
 bool RawNode::IsOnlyVoter() const { return machine_->IsOnlyVoter(); }
 ConfState RawNode::conf_state() const { return machine_->group().config.ToConfState(); }

@@ -259,6 +259,7 @@ class RawNode {
   // The last index handed out and acknowledged by Advance() or MsgStorageApplyResp.
   Index applied_index() const;
   Index last_index() const;
+  Term last_term() const;
   // Whether this node is leader and an entry of its term is committed: its commit index then covers
   // all that was ever acknowledged.
   bool HasCommittedInTerm() const;

@@ -162,8 +162,8 @@ std::optional<Decision> CheckPeers(const Self& self, const Observation& seen) {
                        : "");
   }
   const auto lists_self = [&](const PeerView& view) { return self.FindIn(view.cluster); };
-  if (!IsBetweenIds(self.journal.pending(), seen.now) && seen.calls.empty() && history &&
-      std::none_of(seen.views.begin(), seen.views.end(), lists_self) && seen.listened) {
+  if (!self.is_pod && !IsBetweenIds(self.journal.pending(), seen.now) && seen.calls.empty() &&
+      history && std::none_of(seen.views.begin(), seen.views.end(), lists_self) && seen.listened) {
     return StayOut(self);
   }
   if (seen.quorum.ok()) return std::nullopt;
@@ -317,7 +317,7 @@ Decision DecideAsListed(const Self& self, const Observation& seen, const cluster
   if (!resumes) {
     if (auto objection = CheckMayBegin(self, seen, listed.id)) return *std::move(objection);
     // A founder was a voter. Any other learner may be meant to stay one.
-    const bool promote = !listed.is_learner || !self.joins ||
+    const bool promote = !listed.is_learner || !self.joins || self.is_pod ||
                          (pending != nullptr && pending->promote) ||
                          seen.quorum->future_voters.contains(listed.id);
     journal.Append({.time = now,
@@ -340,6 +340,20 @@ Decision DecideAsListed(const Self& self, const Observation& seen, const cluster
   return Join(std::move(journal), self, seen, listed.id);
 }
 
+Decision DecideAsNewPod(const Self& self, const Observation& seen, const Replacement* pending) {
+  Journal journal = self.journal;
+  if (pending == nullptr || pending->old_id != 0 || pending->new_id != 0) {
+    if (auto objection = CheckMayBegin(self, seen, 0)) return *std::move(objection);
+    journal.Append({.time = std::chrono::floor<std::chrono::seconds>(seen.now),
+                    .cause = self.data.has_files ? self.data.cause : Cause::kNew,
+                    .cluster_id = seen.quorum->cluster.cluster_id,
+                    .promote = true});
+  }
+  if (auto objection = CheckLearnerPlace(self, *seen.quorum, 0)) return *std::move(objection);
+  return Act(self.data.has_files ? Step::kMoveAside : Step::kAdd, std::move(journal), self,
+             *seen.quorum);
+}
+
 }  // namespace
 
 const cluster::Member* Self::FindIn(const member::RemoteCluster& cluster) const {
@@ -353,7 +367,7 @@ const cluster::Member* Self::FindIn(const member::RemoteCluster& cluster) const 
 }
 
 bool IsFirstStart(const Self& self, const Observation& seen) {
-  if (self.data.cause != Cause::kEmpty || self.journal.pending() != nullptr ||
+  if (self.is_pod || self.data.cause != Cause::kEmpty || self.journal.pending() != nullptr ||
       !self.record_path.empty())
     return false;
   bool history = false;
@@ -410,7 +424,8 @@ Decision Decide(const Self& self, const Observation& seen) {
 
   if (const cluster::Member* listed = self.FindIn(cluster))
     return DecideAsListed(self, seen, *listed, pending);
-  if (!IsBetweenIds(pending, seen.now)) return StayOut(self);
+  if (!IsBetweenIds(pending, seen.now))
+    return self.is_pod ? DecideAsNewPod(self, seen, pending) : StayOut(self);
   return Act(self.data.has_files ? Step::kMoveAside : Step::kAdd, self.journal, self, *seen.quorum);
 }
 

@@ -36,6 +36,7 @@ struct Self {
   // Whether URLs that are spelled differently lead here. It may wait for names, or be null.
   std::function<bool(const cluster::Member&)> resolves_to_own_urls = nullptr;
   bool joins = false;          // --initial-cluster-state existing
+  bool is_pod = false;         // it is to vote, also if the cluster does not list it
   size_t initial_members = 0;  // in --initial-cluster
   size_t max_learners = 1;
   std::string journal_path;

@@ -14,7 +14,8 @@
 namespace replace {
 namespace {
 
-constexpr std::array<std::string_view, 4> kCauseNames = {"empty", "damaged", "lost-log", "removed"};
+constexpr std::array<std::string_view, 5> kCauseNames = {"empty", "damaged", "lost-log", "removed",
+                                                         "new"};
 constexpr size_t kReplacementsKept = 10;
 constexpr size_t kUrlBytesMax = 1024;
 constexpr uint64_t kJournalBytesMax = 1 << 20;
@@ -44,7 +45,9 @@ const Replacement* Journal::pending() const {
 }
 
 size_t Journal::CountRecent(base::Duration now) const {
-  const auto is_recent = [now](const Replacement& one) { return now - one.time < kDay; };
+  const auto is_recent = [now](const Replacement& one) {
+    return one.cause != Cause::kNew && now - one.time < kDay;
+  };
   return static_cast<size_t>(std::count_if(replacements.begin(), replacements.end(), is_recent));
 }
 

@@ -20,6 +20,7 @@ enum class Cause : uint8_t {
   kDamaged,  // the files cannot be started from
   kLostLog,  // the cluster knows more of the log than the member
   kRemoved,  // the files are those of an id that was removed
+  kNew,      // it is a pod that the cluster does not list, so nothing is replaced
 };
 // For the journal, logs and metrics.
 std::string_view CauseName(Cause cause);
@@ -47,7 +48,7 @@ struct Journal {
   bool has_past() const { return !peer_urls.empty() || !replacements.empty(); }
   // The one under way, or null.
   const Replacement* pending() const;
-  // Those begun in the last day. A time in the future counts.
+  // Those begun in the last day, without Cause::kNew. A time in the future counts.
   size_t CountRecent(base::Duration now) const;
   // Forgets the oldest beyond ten.
   void Append(const Replacement& replacement);

@@ -226,9 +226,8 @@ class Remote final : public Others {
     if (!IsAuthError(failure)) return failure;
     return base::MakeStatus(absl::StatusCode::kPermissionDenied,
                             "auth is enabled, and autopilot needs the credentials of a user with "
-                            "the root role ({}). Give them with "
-                            "--engram-autopilot-credentials-file, or replace the member by hand",
-                            base::Message(failure));
+                            "the root role ({}). {}",
+                            base::Message(failure), options_.credentials_advice);
   }
 
   absl::Status Probe(const base::Url& url, size_t client) {
@@ -237,18 +236,12 @@ class Remote final : public Others {
   }
 
   absl::Status LogIn(const base::Url& url, size_t client) {
-    if (options_.credentials_file.empty() || tokens_.contains(url.Text())) return absl::OkStatus();
-    const auto read = base::ReadInputFile(options_.credentials_file, kCredentialsBytesMax);
-    const std::string line = read.ok() ? read->substr(0, read->find_first_of("\r\n")) : "";
-    const size_t colon = line.find(':');
-    if (colon == std::string::npos) {
-      return absl::PermissionDeniedError(read.ok() ? base::GoQuote(options_.credentials_file) +
-                                                         " does not hold USER:PASSWORD"
-                                                   : std::string(base::Message(read.status())));
-    }
+    if (options_.credentials == nullptr || tokens_.contains(url.Text())) return absl::OkStatus();
+    const absl::StatusOr<Credentials> read = options_.credentials();
+    if (!read.ok()) return absl::PermissionDeniedError(read.status().message());
     pb::AuthenticateRequest request;
-    request.set_name(line.substr(0, colon));
-    request.set_password(line.substr(colon + 1));
+    request.set_name(read->user);
+    request.set_password(read->password);
     pb::AuthenticateResponse response;
     absl::Status status = Send(url, client, "Auth/Authenticate", request, &response, Kind::kChange);
     if (!status.ok() && base::Message(status) != "etcdserver: authentication is not enabled")
@@ -282,6 +275,15 @@ class Remote final : public Others {
 };
 
 }  // namespace
+
+absl::StatusOr<Credentials> ReadCredentials(const std::string& path) {
+  ASSIGN_OR_RETURN(const std::string text, base::ReadInputFile(path, kCredentialsBytesMax));
+  const std::string line = text.substr(0, text.find_first_of("\r\n"));
+  const size_t colon = line.find(':');
+  if (colon == std::string::npos)
+    return absl::InvalidArgumentError(base::GoQuote(path) + " does not hold USER:PASSWORD");
+  return Credentials{.user = line.substr(0, colon), .password = line.substr(colon + 1)};
+}
 
 bool IsRefusal(const absl::Status& status) {
   return absl::IsNotFound(status) || absl::IsFailedPrecondition(status) ||

@@ -2,6 +2,7 @@
 // Cluster, Lease and Maintenance services on their client ports. One thread.
 #pragma once
 
+#include <functional>
 #include <memory>
 #include <string>
 #include <vector>
@@ -12,12 +13,20 @@
 
 namespace replace {
 
+struct Credentials {
+  std::string user;
+  std::string password;
+};
+// The file holds USER:PASSWORD.
+absl::StatusOr<Credentials> ReadCredentials(const std::string& path);
+
 struct RemoteOptions {
   net::HttpClientOptions peer_client;
   // Ways to connect to a client port, tried in turn. One at least.
   std::vector<net::HttpClientOptions> clients;
-  // Holds USER:PASSWORD, and is read for each login. Empty: none.
-  std::string credentials_file;
+  // Called for each login. Null: there are none.
+  std::function<absl::StatusOr<Credentials>()> credentials;
+  std::string credentials_advice;  // a sentence, for when auth needs others
 };
 
 // Whether a change of the members failed one of the server's checks, and so was not made.

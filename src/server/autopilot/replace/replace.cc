@@ -123,9 +123,11 @@ std::vector<std::string> ClientUrlsOf(const PeerView& view) {
 
 class Replacer {
  public:
+  // A pod does not wait here: Run returns the reason as an error.
   Replacer(const member::MemberOptions& options, Others& others, Journal journal, OwnData data,
-           const std::set<std::string>& urls_in_db)
+           const std::set<std::string>& urls_in_db, bool is_pod = false)
       : options_(options), others_(others), waiter_(options, others), self_(SelfOf(options)) {
+    self_.is_pod = is_pod;
     self_.journal = std::move(journal);
     self_.data = data;
     had_log_ = wal::HasLog(*options.files, member::PathsOf(options).wal_dir).value_or(true);
@@ -165,7 +167,7 @@ class Replacer {
           patience.has_value() && options_.clock->Monotonic() - begun > *patience) {
         return StartKind::kRestart;
       }
-      RETURN_IF_ERROR(decision.step == Step::kWait ? waiter_.Wait(decision.reason)
+      RETURN_IF_ERROR(decision.step == Step::kWait ? Wait(decision.reason)
                                                    : Take(decision, *seen.quorum));
       if (decision.step == Step::kJoin) return StartKind::kJoin;
     }
@@ -175,6 +177,10 @@ class Replacer {
   const std::vector<std::vector<std::string>>& others_to_join() const { return others_to_join_; }
 
  private:
+  absl::Status Wait(std::string_view reason) {
+    return self_.is_pod ? absl::UnavailableError(base::ToAbsl(reason)) : waiter_.Wait(reason);
+  }
+
   bool InspectAgain() {
     std::set<std::string> urls;
     const std::optional<OwnData> data = InspectOwnData(options_, std::nullopt, &urls);
@@ -282,7 +288,7 @@ class Replacer {
     // Whoever removes it now is a person, and then it must stay out.
     if (absl::IsFailedPrecondition(removed) || absl::IsPermissionDenied(removed))
       RETURN_IF_ERROR(Record(before));
-    return waiter_.Wait(fmt::format("removing its old id failed: {}", base::Message(removed)));
+    return Wait(fmt::format("removing its old id failed: {}", base::Message(removed)));
   }
 
   absl::Status MoveFiles() {
@@ -297,7 +303,7 @@ class Replacer {
   absl::Status AddNewId(const Quorum& quorum) {
     const absl::StatusOr<uint64_t> id = others_.AddLearner(quorum.client_url, options_.peer_urls);
     if (!id.ok()) {
-      return waiter_.Wait(fmt::format(
+      return Wait(fmt::format(
           "adding it failed: {}. If this lasts, start or remove the members that are down, and "
           "promote or remove other learners",
           base::Message(id.status())));
@@ -313,7 +319,7 @@ class Replacer {
 
   // A cluster under an alarm grants no lease, and needs its member all the same.
   void GrantPromotionLease(const Quorum& quorum, uint64_t id) {
-    if (!self_.journal.pending()->promote || quorum.future_voters.contains(id) ||
+    if (self_.is_pod || !self_.journal.pending()->promote || quorum.future_voters.contains(id) ||
         !quorum.corrupt.empty())
       return;
     const absl::Status granted = others_.GrantLease(quorum.client_url, PromotionLeaseOf(id), kDay);
@@ -327,7 +333,7 @@ class Replacer {
   absl::Status DisarmOldId(const Quorum& quorum) {
     const uint64_t id = self_.journal.pending()->old_id;
     if (const absl::Status done = others_.DisarmCorrupt(quorum.client_url, id); !done.ok()) {
-      return waiter_.Wait(
+      return Wait(
           fmt::format("disarming the CORRUPT alarm of its old id failed: {}", base::Message(done)));
     }
     LOG_WARN("autopilot disarmed the CORRUPT alarm of this member's old id",
@@ -458,6 +464,16 @@ absl::StatusOr<StartKind> PrepareStart(std::optional<Cause> found, Others& other
   return kind;
 }
 
+absl::Status TryToJoinAsPod(const OwnData& data, const std::set<std::string>& peer_urls,
+                            Others& others, member::MemberOptions* options) {
+  ASSIGN_OR_RETURN(Journal journal, ReadJournal(*options->files, options->data_dir));
+  Replacer replacer(*options, others, std::move(journal), data, peer_urls, /*is_pod=*/true);
+  ASSIGN_OR_RETURN(const StartKind kind, replacer.Run(std::nullopt));
+  if (kind != StartKind::kJoin) return absl::UnavailableError("its files have changed");
+  JoinThese(replacer.others_to_join(), options);
+  return absl::OkStatus();
+}
+
 Standing StandingOf(member::Member& member) {
   return {.membership = member.membership(),
           .leader = member.leader(),
@@ -501,6 +517,10 @@ absl::Status FinishStart(const member::MemberOptions& options, uint64_t id, Othe
   if (pending.promote) RETURN_IF_ERROR(AwaitVote(options, id, others, standing));
   pending.done = true;
   RETURN_IF_ERROR(WriteJournal(*options.files, options.data_dir, *journal));
+  if (pending.cause == Cause::kNew) {
+    LOG_INFO("autopilot has made this pod a voter", {"member-id", base::IdToHex(id)});
+    return absl::OkStatus();
+  }
   LOG_WARN(pending.promote ? "autopilot has replaced this member"
                            : "autopilot has replaced this member, which it found as a learner; if "
                              "it should vote, run 'engramctl member promote'",

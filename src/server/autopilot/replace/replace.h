@@ -5,6 +5,8 @@
 
 #include <cstdint>
 #include <optional>
+#include <set>
+#include <string>
 
 #include "absl/functional/function_ref.h"
 #include "absl/status/statusor.h"
@@ -28,6 +30,11 @@ enum class StartKind : uint8_t { kRestart, kFirstStart, kJoin };
 absl::StatusOr<StartKind> PrepareStart(std::optional<Cause> found, Others& others,
                                        member::MemberOptions* options,
                                        std::optional<base::Duration> patience = std::nullopt);
+
+// The same for a pod without usable data, whose peers at `peer_urls` have a quorum. It adds itself
+// if it is not listed, and does not wait: an error says why it has not joined yet.
+absl::Status TryToJoinAsPod(const OwnData& data, const std::set<std::string>& peer_urls,
+                            Others& others, member::MemberOptions* options);
 
 // What a running member knows of itself.
 struct Standing {

@@ -24,6 +24,7 @@ Action Next(const Ending& ending, const Policy& policy, const Attempts& attempts
     case Fault::kRemoved:  // one that is removed while it serves has lost nothing
       return ending.served ? Action::kRefuse : last_resort;
     case Fault::kDisputedDb:  // the check at the next start keeps its clients away
+    case Fault::kLostPeers:   // its pod makes the next start a cluster of one
       return policy.autopilot ? Action::kReopen : Action::kRefuse;
   }
   return Action::kRefuse;

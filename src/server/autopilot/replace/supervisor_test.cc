@@ -48,14 +48,14 @@ TEST(Supervisor, DecidesAsTheManualSays) {
     return letters;
   };
   const Policy both{.repairs = true, .autopilot = true};
-  EXPECT_EQ(column(true, both, false), "OOOIIXO");
-  EXPECT_EQ(column(false, both, false), "DDDIIIO");
-  EXPECT_EQ(column(false, both, true), "IIXIIIO");
-  EXPECT_EQ(column(false, {.repairs = true}, false), "DDDDXXX");
-  EXPECT_EQ(column(false, {.repairs = true}, true), "XXXXXXX");
-  EXPECT_EQ(column(true, {.repairs = true}, false), "XXXXXXX");
-  EXPECT_EQ(column(false, {.autopilot = true}, false), "IIXIIIO");
-  EXPECT_EQ(column(true, {.autopilot = true}, false), "OOXIIXO");
+  EXPECT_EQ(column(true, both, false), "OOOIIXOO");
+  EXPECT_EQ(column(false, both, false), "DDDIIIOO");
+  EXPECT_EQ(column(false, both, true), "IIXIIIOO");
+  EXPECT_EQ(column(false, {.repairs = true}, false), "DDDDXXXX");
+  EXPECT_EQ(column(false, {.repairs = true}, true), "XXXXXXXX");
+  EXPECT_EQ(column(true, {.repairs = true}, false), "XXXXXXXX");
+  EXPECT_EQ(column(false, {.autopilot = true}, false), "IIXIIIOO");
+  EXPECT_EQ(column(true, {.autopilot = true}, false), "OOXIIXOO");
   EXPECT_EQ(Next({static_cast<Fault>(99)}, both, {}), Action::kRefuse);
 }
 

@@ -1,0 +1,205 @@
+#include "pods/pod.h"
+
+#include <algorithm>
+#include <set>
+#include <utility>
+
+#include "base/bytes.h"
+#include "base/log.h"
+#include "base/status.h"
+#include "member/fault.h"
+#include "member/stored_log.h"
+#include "pods/root_user.h"
+
+namespace pods {
+namespace {
+
+// Between two calls to the API server. A follower that has a leader makes none.
+constexpr base::Duration kLookInterval = std::chrono::seconds(2);
+constexpr base::Duration kBusyLookInterval = std::chrono::milliseconds(500);
+
+// It exists once the record has had this member, which may then start without the API server.
+std::string AdmissionPath(const member::MemberOptions& options) {
+  return base::JoinPath(member::PathsOf(options).member_dir, "in-record");
+}
+
+MemberFacts FactsOf(member::Member& member) {
+  MemberFacts facts{.leader = member.leader(), .view = member.membership()};
+  facts.own = {.holding = Holding::kMember,
+               .cluster_id = member.cluster_id(),
+               .member_id = member.id(),
+               .has_quorum = member.ready() && facts.leader != 0 && !member.is_learner(),
+               .last_term = member.status().leaderless_last_term,
+               .last_index = member.status().leaderless_last_index};
+  const cluster::Member* const own = facts.view->Find(member.id());
+  facts.own.has_joined = (own != nullptr && !own->is_learner) ||
+                         base::Exists(*member.options().files, AdmissionPath(member.options()));
+  return facts;
+}
+
+}  // namespace
+
+Pod::Pod(PodOptions options, Release& release, const base::Clock& clock)
+    : options_(std::move(options)), release_(release), clock_(clock), watch_log_(clock) {}
+
+PodState Pod::state() const {
+  const base::MutexLock lock(mutex_);
+  PodState state = state_;
+  state.is_stopping = is_stopping_;
+  state.has_quorum &= !has_let_go_;
+  return state;
+}
+
+void Pod::Publish(const PodState& state) {
+  const base::MutexLock lock(mutex_);
+  state_ = state;
+}
+
+void Pod::OnClosed() { Publish({.holding = Holding::kFiles}); }
+
+bool Pod::MayStop() const {
+  const base::MutexLock lock(mutex_);
+  return has_let_go_ || state_.holding != Holding::kMember;
+}
+
+// The record first: a pod that is added after it was read changes its version.
+Surroundings Pod::ReadRelease() {
+  Surroundings around{.record = release_.ReadRecord()};
+  around.replicas = release_.Replicas();
+  return around;
+}
+
+void Pod::AskPeers(const cluster::Membership::View& view, Surroundings* around) {
+  std::set<int> ordinals;
+  for (int i = 0; i < std::min(around->replicas.value_or(0), kPodsMax); ++i) ordinals.insert(i);
+  if (const Record* const record = around->known_record()) {
+    for (const auto& [id, ordinal] : record->members) {
+      if (!view.removed.contains(id)) ordinals.insert(ordinal);
+    }
+  }
+  for (const auto& [id, member] : view.members) {
+    if (const std::optional<int> ordinal = names().OrdinalOf(member)) ordinals.insert(*ordinal);
+  }
+  ordinals.erase(names().ordinal);
+  around->peers = release_.Ask(ordinals);
+}
+
+absl::Status Pod::UpdateRecord(member::Member& member, const Surroundings& around) {
+  RETURN_IF_ERROR(base::Annotate(around.record.status(),
+                                 fmt::format("the ConfigMap {} cannot be read", names().Record())));
+  const Record stored = around.record->value_or(Record());
+  Record updated = Updated(stored, names(), member.cluster_id(), *member.membership());
+  if (updated == stored) return absl::OkStatus();
+  return base::Annotate(release_.WriteRecord(updated),
+                        fmt::format("the ConfigMap {} cannot be written", names().Record()));
+}
+
+absl::Status Pod::Retire(const RunDecision& decision, uint64_t cluster_id) {
+  retired_cluster_ = cluster_id;
+  return member::WithFault(member::Fault::kRemoved, absl::NotFoundError(decision.reason));
+}
+
+absl::Status Pod::TryToAdmit(member::Member& member) {
+  MemberFacts facts = FactsOf(member);
+  facts.around.record = release_.ReadRecord();
+  if (facts.around.RecordNamesAnother(member.cluster_id()))
+    return Retire(DecideRun(names(), facts), member.cluster_id());
+  RETURN_IF_ERROR(
+      base::Annotate(EnsureAuth(member, release_, options_.bcrypt_cost), "auth is not on yet"));
+  base::Files& files = *member.options().files;
+  const std::string path = AdmissionPath(member.options());
+  if (base::Exists(files, path)) return absl::OkStatus();
+  RETURN_IF_ERROR(UpdateRecord(member, facts.around));
+  return base::WriteFileAtomically(files, path, "", 0600);
+}
+
+absl::Status Pod::Admit(member::Member& member, absl::FunctionRef<absl::Status()> loss) {
+  WaitLog log(clock_);
+  while (true) {
+    RETURN_IF_ERROR(loss());
+    absl::Status admitted = TryToAdmit(member);
+    if (admitted.ok() || member::FaultOf(admitted).has_value()) return admitted;
+    log.Say(base::Message(admitted));
+    RETURN_IF_ERROR(release_.Pause(kBusyLookInterval));
+  }
+}
+
+absl::Status Pod::Watch(member::Member& member) {
+  MemberFacts facts = FactsOf(member);
+  Publish(facts.own);
+  const bool is_stopping = is_stopping_;
+  const bool leads = facts.leader == member.id();
+  if (facts.leader != 0 && !leads && !is_stopping) {
+    watch_log_.OnProgress();
+    return absl::OkStatus();
+  }
+  const bool has_news = is_stopping && !std::exchange(has_looked_while_stopping_, true);
+  if (has_let_go_ || (clock_.Monotonic() < next_look_ && !has_news)) return absl::OkStatus();
+
+  Surroundings around = ReadRelease();
+  const bool shrinks = std::ranges::any_of(
+      facts.view->members, [&](const auto& one) { return IsBeyond(names(), one.second, around); });
+  if (!leads || shrinks || is_stopping) AskPeers(*facts.view, &around);
+  next_look_ = clock_.Monotonic() + (shrinks || is_stopping ? kBusyLookInterval : kLookInterval);
+  // Those calls may have taken seconds.
+  const MemberFacts asked_for = std::exchange(facts, FactsOf(member));
+  if (facts.leader != asked_for.leader || facts.view != asked_for.view) {
+    next_look_ = {};
+    return absl::OkStatus();
+  }
+  facts.own.is_stopping = is_stopping;
+  facts.around = std::move(around);
+
+  absl::Status taken = Take(DecideRun(names(), facts), member, facts.around);
+  if (member::FaultOf(taken).has_value()) return taken;
+  if (is_stopping) {
+    const std::optional<std::string> reason = ReasonToStay(names(), facts);
+    has_let_go_ = !reason.has_value();
+    if (reason.has_value()) taken.Update(absl::UnavailableError(*reason));
+  }
+  if (taken.ok()) {
+    watch_log_.OnProgress();
+  } else {
+    watch_log_.Say(base::Message(taken));
+  }
+  return absl::OkStatus();
+}
+
+// An error without a fault is a reason to wait.
+absl::Status Pod::Take(const RunDecision& decision, member::Member& member,
+                       const Surroundings& around) {
+  switch (decision.step) {
+    case RunStep::kGoOn:
+      return absl::OkStatus();
+    case RunStep::kRetire:
+      return Retire(decision, member.cluster_id());
+    case RunStep::kGoOnAlone:
+      goes_on_alone_ = true;
+      return member::WithFault(
+          member::Fault::kLostPeers,
+          absl::UnavailableError("a majority has lost its data, and this pod is the survivor"));
+    case RunStep::kUpdateRecord:
+      return UpdateRecord(member, around);
+    case RunStep::kHandOver:
+      LOG_INFO("autopilot hands the leadership to a pod within the replicas",
+               {"member-id", base::IdToHex(decision.member)});
+      return AwaitCall(release_, [&](member::StatusCallback done) {
+        member.MoveLeader(decision.member, std::move(done));
+      });
+    case RunStep::kRemove:
+      RETURN_IF_ERROR(base::Annotate(AwaitProposal(release_,
+                                                   [&](member::ProposalPtr proposal) {
+                                                     member.RemoveMember(decision.member,
+                                                                         std::move(proposal));
+                                                   }),
+                                     "removing a member beyond the replicas failed"));
+      LOG_WARN("autopilot removed a member beyond the replicas",
+               {"member-id", base::IdToHex(decision.member)});
+      return absl::OkStatus();
+    case RunStep::kWait:
+      break;
+  }
+  return absl::UnavailableError(decision.reason);
+}
+
+}  // namespace pods

@@ -1,0 +1,322 @@
+#include "pods/table.h"
+
+#include <fmt/ranges.h>
+
+#include <algorithm>
+#include <tuple>
+#include <utility>
+#include <vector>
+
+#include "base/go_text.h"
+#include "base/status.h"
+
+namespace pods {
+namespace {
+
+// --- what a person can do ---
+
+std::string Kubectl(const Names& names) { return "kubectl -n " + names.in_namespace; }
+
+std::string DeleteRecordCommand(const Names& names) {
+  return fmt::format("{} delete configmap {}", Kubectl(names), names.Record());
+}
+
+std::string SurvivorCommand(const Names& names, int ordinal) {
+  return fmt::format("{} annotate --overwrite configmap {} {}={}", Kubectl(names), names.Record(),
+                     kSurvivorAnnotation, names.Pod(ordinal));
+}
+
+std::string LostQuorum(const Names& names, int survivor) {
+  return fmt::format(
+      "a majority of the members has lost its data. To go on with that of {}, which may lack the "
+      "last writes, run: {}",
+      names.Pod(survivor), SurvivorCommand(names, survivor));
+}
+
+// A silent pod may hold anything.
+std::optional<std::string> Silence(const Names& names, const Surroundings& around) {
+  const int highest = around.peers.empty() ? 0 : around.peers.rbegin()->first;
+  if (around.replicas.ok() && highest >= *around.replicas && !around.peers.at(highest).ok()) {
+    return fmt::format(
+        "{} is a member, but beyond the replicas. Scale up until the cluster has a quorum: {} "
+        "scale statefulset {} --replicas={}",
+        names.Pod(highest), Kubectl(names), names.statefulset, highest + 1);
+  }
+  for (const auto& [ordinal, state] : around.peers) {
+    if (state.ok()) continue;
+    return fmt::format(
+        "{} does not respond ({}). If it stays pending because its volume is gone for good, "
+        "delete its claim and the pod",
+        names.Pod(ordinal), base::Message(state.status()));
+  }
+  return std::nullopt;
+}
+
+std::optional<std::string> Unread(const Names& names, const Surroundings& around) {
+  if (!around.record.ok()) {
+    return fmt::format("the ConfigMap {} cannot be read: {}", names.Record(),
+                       base::Message(around.record.status()));
+  }
+  if (around.replicas.ok()) return std::nullopt;
+  return fmt::format("the StatefulSet {} cannot be read: {}", names.statefulset,
+                     base::Message(around.replicas.status()));
+}
+
+// Raft's order of logs. Among equals, the lowest ordinal is the best.
+auto Rank(int ordinal, const PodState& state) {
+  return std::tuple(state.last_term, state.last_index, -ordinal);
+}
+
+// --- a start ---
+
+template <typename... Args>
+StartDecision WaitToStart(fmt::format_string<Args...> format, Args&&... args) {
+  return {.reason = fmt::format(format, std::forward<Args>(args)...)};
+}
+
+bool PeersHaveQuorum(const Surroundings& around) {
+  return std::ranges::any_of(around.peers, [&](const auto& peer) {
+    return peer.second.ok() && peer.second->has_quorum &&
+           !around.RecordNamesAnother(peer.second->cluster_id);
+  });
+}
+
+// Requires that every peer has responded.
+std::optional<StartDecision> WaitForHolders(const Names& names, const StartFacts& facts) {
+  std::vector<std::string> running;
+  std::vector<std::string> unusable;
+  if (facts.own != Holding::kNothing) unusable.push_back(names.Pod(names.ordinal));
+  for (const auto& [ordinal, state] : facts.around.peers) {
+    if (state->holding == Holding::kNothing) continue;
+    const bool may_run = state->holding == Holding::kMember || state->holding == Holding::kFiles;
+    (may_run ? running : unusable).push_back(names.Pod(ordinal));
+  }
+  if (!running.empty()) {
+    return WaitToStart(
+        "there is data on {}, but no quorum yet. If this lasts, see that pod's log: {} logs {}",
+        fmt::join(running, ", "), Kubectl(names), running.front());
+  }
+  if (unusable.empty()) return std::nullopt;
+  return WaitToStart(
+      "the only data is on {}, and is damaged or not that of a present member. Save it if you need "
+      "it. To start from the backups, delete the claims and the pods of those. To run a cluster "
+      "whose volumes you have put back, run: {}",
+      fmt::join(unusable, ", "), DeleteRecordCommand(names));
+}
+
+// No pod has data, and this is pod 0.
+StartDecision DecideOrigin(const Names& names, const StartFacts& facts) {
+  if (!facts.backups.has_value()) return {.step = StartStep::kFindBackups};
+  if (!facts.backups->ok())
+    return WaitToStart("the backups cannot be read: {}", base::Message(facts.backups->status()));
+  const Backups backups = **facts.backups;
+  if (backups == Backups::kLive) {
+    return WaitToStart(
+        "another running cluster backs up under this release's name. Stop it, or make this "
+        "release's Secret with another --name. One that was killed counts for a few minutes");
+  }
+  const Record* const record = facts.around.known_record();
+  if (facts.restore != kRestoreLatest && facts.restore != kRestoreNever) {
+    if (record != nullptr && record->served && record->restored == facts.restore) {
+      return WaitToStart(
+          "the values still ask to restore {}, but the cluster that came from that has run since. "
+          "For the newest backup, take that out of the values and delete the pods. To restore the "
+          "same again, run: {}",
+          base::GoQuote(facts.restore), DeleteRecordCommand(names));
+    }
+    return {.step = StartStep::kRestore};
+  }
+  if (backups == Backups::kExist) {
+    if (facts.restore == kRestoreLatest) return {.step = StartStep::kRestore};
+    return WaitToStart(
+        "no pod has data, and there are backups, but the values say never to restore. Set what to "
+        "restore, and delete the pods");
+  }
+  if (record == nullptr || record->is_only_begun()) return {.step = StartStep::kFound};
+  return WaitToStart(
+      "this release has had data, but every volume is empty and there are no backups. Put the "
+      "volumes back, or name a snapshot file in the values and delete the pods. To start an empty "
+      "cluster instead, run: {}",
+      DeleteRecordCommand(names));
+}
+
+// --- a running member ---
+
+RunDecision WaitToRun(std::string reason) {
+  return {.step = RunStep::kWait, .reason = std::move(reason)};
+}
+
+// Null unless that member runs in its pod, and says so.
+const PodState* StateOf(const Names& names, const MemberFacts& facts, uint64_t id) {
+  if (id == facts.own.member_id) return &facts.own;
+  for (const auto& [ordinal, state] : facts.around.peers) {
+    if (state.ok() && state->holding == Holding::kMember && state->member_id == id &&
+        state->cluster_id == facts.own.cluster_id &&
+        names.OrdinalOf(*facts.view->Find(id)) == ordinal) {
+      return &*state;
+    }
+  }
+  return nullptr;
+}
+
+RunDecision DecideWithoutLeader(const Names& names, const MemberFacts& facts) {
+  if (auto silence = Silence(names, facts.around)) return WaitToRun(*std::move(silence));
+  if (!facts.own.has_joined) {
+    return WaitToRun(
+        "there is no leader, and this pod had not finished joining. If the other pods have lost "
+        "their data, delete its claim and the pod");
+  }
+  // Only a pod that has shown another past can never vote again.
+  size_t gone = 0;
+  const std::vector<uint64_t> voters = facts.view->Voters();
+  for (const uint64_t id : voters) {
+    const auto peer = facts.around.peers.find(names.OrdinalOf(*facts.view->Find(id)).value_or(-1));
+    if (peer == facts.around.peers.end() || StateOf(names, facts, id) != nullptr) continue;
+    if (peer->second->holding == Holding::kDamaged) {
+      return WaitToRun(fmt::format(
+          "there is no leader, and the data of {} is damaged. If this lasts, delete its claim and "
+          "the pod",
+          names.Pod(peer->first)));
+    }
+    if (peer->second->holding != Holding::kFiles) ++gone;
+  }
+  if (voters.size() - gone > voters.size() / 2) return WaitToRun("the members have no leader yet");
+
+  auto best = Rank(names.ordinal, facts.own);
+  bool has_rival = false;
+  for (const auto& [ordinal, state] : facts.around.peers) {
+    // This member's list of voters may be out of date.
+    if (state->holding == Holding::kFiles || state->has_quorum)
+      return WaitToRun(names.Pod(ordinal) + " is starting, or knows a leader");
+    if (state->holding != Holding::kMember || !state->has_joined) continue;
+    has_rival |= state->cluster_id != facts.own.cluster_id;
+    if (state->cluster_id == facts.own.cluster_id) best = std::max(best, Rank(ordinal, *state));
+  }
+  if (auto unread = Unread(names, facts.around)) return WaitToRun(*std::move(unread));
+  const Record* const record = facts.around.known_record();
+  if (record == nullptr && has_rival) {
+    return WaitToRun(
+        "the pods have the data of different clusters, and there is no record. Delete the claims "
+        "and the pods of those that are out of date");
+  }
+  if (record == nullptr) return {.step = RunStep::kUpdateRecord};  // for the annotation
+  const auto [term, index, lowest] = best;
+  if (record->survivor == names.Pod(names.ordinal) && facts.own.last_term == term &&
+      facts.own.last_index == index) {
+    return {.step = RunStep::kGoOnAlone};
+  }
+  return WaitToRun(LostQuorum(names, -lowest));
+}
+
+bool Votes(const Names& names, const MemberFacts& facts, uint64_t id) {
+  const PodState* const state = StateOf(names, facts, id);
+  return state != nullptr && state->has_quorum;
+}
+
+bool KeepsQuorumWithout(const Names& names, const MemberFacts& facts, uint64_t id) {
+  std::vector<uint64_t> left = facts.view->Voters();
+  if (std::erase(left, id) == 0) return true;
+  const auto votes = [&](uint64_t voter) { return Votes(names, facts, voter); };
+  return static_cast<size_t>(std::ranges::count_if(left, votes)) > left.size() / 2;
+}
+
+// Only a leader that stays removes members, so the data stays too.
+RunDecision DecideAsLeader(const Names& names, const MemberFacts& facts) {
+  std::vector<uint64_t> beyond;
+  uint64_t successor = 0;
+  for (const auto& [id, member] : facts.view->members) {
+    if (IsBeyond(names, member, facts.around)) {
+      beyond.push_back(id);
+    } else if (Votes(names, facts, id) && !StateOf(names, facts, id)->is_stopping) {
+      successor = id;
+    }
+  }
+  if (beyond.empty()) return {};
+  if (std::ranges::count(beyond, facts.own.member_id) > 0) {
+    if (successor == 0) return WaitToRun("no pod within the replicas can take over as the leader");
+    return {.step = RunStep::kHandOver, .member = successor};
+  }
+  std::ranges::stable_partition(beyond, [&](uint64_t id) { return !Votes(names, facts, id); });
+  if (!KeepsQuorumWithout(names, facts, beyond.front()))
+    return WaitToRun("too few pods vote to remove a member beyond the replicas");
+  return {.step = RunStep::kRemove, .member = beyond.front()};
+}
+
+}  // namespace
+
+const Record* Surroundings::known_record() const {
+  return record.ok() && record->has_value() ? &**record : nullptr;
+}
+
+bool Surroundings::RecordNamesAnother(uint64_t cluster_id) const {
+  return known_record() != nullptr && known_record()->cluster_id != cluster_id;
+}
+
+bool IsBeyond(const Names& names, const cluster::Member& member, const Surroundings& around) {
+  const int replicas = around.replicas.value_or(0);
+  return replicas > 0 && names.OrdinalOf(member).value_or(0) >= replicas;
+}
+
+StartDecision DecideStart(const Names& names, const StartFacts& facts) {
+  if (facts.own == Holding::kFiles) return {.step = StartStep::kStart};
+  if (auto unread = Unread(names, facts.around)) return {.reason = *std::move(unread)};
+  if (names.ordinal >= *facts.around.replicas) return WaitToStart("it is beyond the replicas");
+  if (PeersHaveQuorum(facts.around))
+    return {.step = facts.own == Holding::kRemoved ? StartStep::kMoveAside : StartStep::kJoin};
+  if (auto silence = Silence(names, facts.around)) return {.reason = *std::move(silence)};
+  if (auto wait = WaitForHolders(names, facts)) return *std::move(wait);
+  if (names.ordinal == 0) return DecideOrigin(names, facts);
+  return WaitToStart("no pod has data yet, and {0} goes first. If this lasts, see: {1} logs {0}",
+                     names.Pod(0), Kubectl(names));
+}
+
+RunDecision DecideRun(const Names& names, const MemberFacts& facts) {
+  const Record* const record = facts.around.known_record();
+  if (facts.around.RecordNamesAnother(facts.own.cluster_id)) {
+    return {.step = RunStep::kRetire,
+            .reason = fmt::format("its data is of cluster {:x}, but the ConfigMap {} names {:x}",
+                                  facts.own.cluster_id, names.Record(), record->cluster_id)};
+  }
+  if (facts.leader == 0) return DecideWithoutLeader(names, facts);
+  if (facts.leader != facts.own.member_id || !facts.own.has_quorum) return {};
+  if (auto unread = Unread(names, facts.around)) return WaitToRun(*std::move(unread));
+  if (record == nullptr || *record != Updated(*record, names, facts.own.cluster_id, *facts.view))
+    return {.step = RunStep::kUpdateRecord};
+  return DecideAsLeader(names, facts);
+}
+
+std::optional<std::string> ReasonToStay(const Names& names, const MemberFacts& facts) {
+  const absl::StatusOr<int>& replicas = facts.around.replicas;
+  if (replicas.ok()
+          ? *replicas == 0
+          : absl::IsNotFound(replicas.status()) || absl::IsPermissionDenied(replicas.status())) {
+    return std::nullopt;
+  }
+  if (facts.view->removed.contains(facts.own.member_id)) return std::nullopt;
+  // A learner's promotion may be under way.
+  if (replicas.ok() && names.ordinal >= *replicas)
+    return "it is beyond the replicas, and the leader has not removed it yet";
+
+  const std::vector<uint64_t> voters = facts.view->Voters();
+  // Of two voters each is always needed. That is a reason only if this one may have to leave.
+  const size_t voters_min = replicas.ok() || names.ordinal == 0 ? 3 : 2;
+  if (voters.size() < voters_min || std::ranges::count(voters, facts.own.member_id) == 0)
+    return std::nullopt;
+  size_t running = 0;
+  size_t staying = 0;
+  for (const uint64_t id : voters) {
+    const PodState* const state = StateOf(names, facts, id);
+    if (state == nullptr || id == facts.own.member_id) continue;
+    ++running;
+    // Pods that stop together go in the order of their ordinals.
+    const bool goes_first =
+        state->is_stopping && names.OrdinalOf(*facts.view->Find(id)) < names.ordinal;
+    if (state->has_quorum && !goes_first) ++staying;
+  }
+  // With too few, there is no quorum to keep.
+  if (staying > voters.size() / 2 || (facts.leader == 0 && running < voters.size() / 2))
+    return std::nullopt;
+  return "the quorum needs it until another member is back";
+}
+
+}  // namespace pods

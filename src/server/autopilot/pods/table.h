@@ -1,0 +1,75 @@
+// The supervisor's rows for a pod: how it starts, what its running member does, and when it may
+// stop. Pure functions, in which the first row that matches decides. The table is in
+// docs/internals/member.md.
+#pragma once
+
+#include <cstdint>
+#include <optional>
+#include <string>
+
+#include "absl/status/statusor.h"
+#include "cluster/membership.h"
+#include "pods/names.h"
+#include "pods/pod_state.h"
+#include "pods/record.h"
+#include "pods/release.h"
+
+namespace pods {
+
+inline constexpr char kRestoreLatest[] = "latest";
+inline constexpr char kRestoreNever[] = "never";
+
+// What a pod has read. `peers` has every other pod that is within the replicas, in the record or
+// in its membership.
+struct Surroundings {
+  absl::StatusOr<int> replicas = absl::UnavailableError("it was not read");
+  absl::StatusOr<std::optional<Record>> record = absl::UnavailableError("it was not read");
+  PeerStates peers;
+
+  // Null if there is none, or it cannot be read.
+  const Record* known_record() const;
+  bool RecordNamesAnother(uint64_t cluster_id) const;
+};
+
+struct StartFacts {
+  Holding own = Holding::kNothing;  // kFiles if a member can try to start from them
+  Surroundings around;
+  std::string restore = kRestoreLatest;
+  std::optional<absl::StatusOr<Backups>> backups;  // empty until kFindBackups
+};
+enum class StartStep : uint8_t { kStart, kMoveAside, kJoin, kFindBackups, kRestore, kFound, kWait };
+struct StartDecision {
+  StartStep step = StartStep::kWait;
+  std::string reason;  // to wait, with what a person can do
+};
+StartDecision DecideStart(const Names& names, const StartFacts& facts);
+
+struct MemberFacts {
+  PodState own;
+  uint64_t leader = 0;
+  cluster::Membership::ViewPtr view;
+  Surroundings around;
+};
+enum class RunStep : uint8_t {
+  kGoOn,
+  kRetire,     // the release runs another cluster
+  kGoOnAlone,  // as with --force-new-cluster
+  kUpdateRecord,
+  kHandOver,  // the leadership, to `member`
+  kRemove,    // `member`
+  kWait,
+};
+struct RunDecision {
+  RunStep step = RunStep::kGoOn;
+  uint64_t member = 0;
+  std::string reason;  // to wait or retire
+};
+RunDecision DecideRun(const Names& names, const MemberFacts& facts);
+
+// After SIGTERM: why the member should still run, or empty.
+std::optional<std::string> ReasonToStay(const Names& names, const MemberFacts& facts);
+
+// Whether `member` is a pod that the StatefulSet no longer wants. At 0 replicas none is.
+bool IsBeyond(const Names& names, const cluster::Member& member, const Surroundings& around);
+
+}  // namespace pods
