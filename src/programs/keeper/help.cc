@@ -37,6 +37,8 @@ constexpr std::string_view kExamples[] = {
     "switch prod --kit recovery-kit --to engram",
     "switch prod --kit recovery-kit --to 0.4.1 --from downloads",
     "switch prod --kit recovery-kit --to etcd",
+    "chart secret --kit recovery-kit --name shop --store s3://backups/shop",
+    "chart backups",
     "run",
     "check",
     "import old-snapshot.db",

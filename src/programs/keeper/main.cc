@@ -12,6 +12,7 @@
 #include "base/log.h"
 #include "base/standard_streams.h"
 #include "build_info/build_info.h"
+#include "chart.h"
 #include "commands.h"
 #include "config/keys.h"
 #include "help.h"
@@ -94,6 +95,7 @@ Command RootCommand() {
                           AcceptCommand(), RetireCommand(), PruneCommand(), ImportCommand()});
   add("For auditors:", {ReportCommand(), AuditCommand()});
   add("Set up by hand:", {InitCommand(), RunCommand(), CheckCommand()});
+  add("For the Helm chart:", {ChartCommand()});
   add("Recover by hand:", {PlanCommand(), ApplyCommand(), BundleCommand()});
   add("This program:",
       {{.name = "version", .usage = "", .summary = "Print the version", .run = RunVersion},

@@ -7,6 +7,7 @@
 #include "base/split.h"
 #include "base/status.h"
 #include "base/time_text.h"
+#include "chart.h"
 #include "commands.h"
 #include "ops/command_target.h"
 #include "ops/snapshot_file.h"
@@ -18,7 +19,11 @@ namespace keeper {
 namespace {
 
 constexpr FlagSpec kRestoreFlags[] = {
-    {.name = "to", .type = FlagType::kString, .default_value = "latest", .help = kPointHelp},
+    {.name = "to",
+     .type = FlagType::kString,
+     .default_value = "latest",
+     .help = "latest, proven (the newest point that needs no --unproven), a revision, or a time "
+             "(RFC 3339, \"2026-08-10 02:14\", 02:14, \"10m ago\")"},
     {.name = "data-dir", .help = "the member's data directory; must be missing or empty"},
     {.name = "snapshot-file",
      .help = "write a plain snapshot file instead, for etcdutl, k3s, RKE2 or Talos"},
@@ -187,11 +192,18 @@ int RunRestore(const Invocation& invocation) {
   if (flags.Changed("bump-to") && flags.Bool("no-bump"))
     return Fail(kUsage, "give --bump-to or --no-bump, not both");
 
+  ops::PointRequest point = PointOfFlags(flags, "to");
+  if (point.at == "proven") {
+    if (flags.Bool("unproven")) return Fail(kUsage, "give --to proven or --unproven, not both");
+    point.at = "latest";
+    point.unproven = ops::Unproven::kLeaveOut;
+  }
+
   const auto print_plan = [&](const restore::Plan& plan, const restore::Loss& loss) {
     if (session.output == Output::kTable) Emit(PlanText(plan, loss));
   };
   const ops::RestoreRequest request{
-      .point = PointOfFlags(flags, "to"),
+      .point = point,
       .options = {.data_dir = flags.String("data-dir"),
                   .wal_dir = flags.String("wal-dir"),
                   .name = flags.String("name"),
@@ -206,7 +218,8 @@ int RunRestore(const Invocation& invocation) {
       .on_plan = print_plan};
   const auto result = file.empty() ? ops::Restore(session.context(), request)
                                    : ops::RestoreSnapshotFile(session.context(), request, file);
-  if (!result.ok()) return Fail(result.status());
+  if (!result.ok())
+    return session.config.chart ? FailForPod(result.status()) : Fail(result.status());
   const restore::Materials& restored = result->plan.materials;
   AuditRestored(
       fmt::format("revision {} of timeline {}", restored.revision, restored.base.timeline.Name()));

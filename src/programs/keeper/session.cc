@@ -117,7 +117,7 @@ std::optional<Audited>& CurrentCommand() {
 // Commands that show which backups there are, and nothing of their content.
 bool IsUnaudited(std::string_view path) {
   for (const std::string_view name : {"list", "describe", "windows", "status", "check", "audit",
-                                      "report", "keys list", "drill history"}) {
+                                      "report", "keys list", "drill history", "chart backups"}) {
     if (path == fmt::format("engram-keeper {}", name)) return true;
   }
   return false;

@@ -377,3 +377,5 @@ def test_latest_neither_drops_nor_uses_unproven_revisions_unasked(new_rig, clean
         reports.append(r.keeper.plain(*command).json)
         shutil.rmtree(r.folder / "restored")
     assert [(report["revision"], report["proven"]) for report in reports] == [(proven, True), (newest, False)]
+    left = r.keeper.ok("restore", "--to", "proven", "-o", "json", "--data-dir", str(r.folder / "restored"))
+    assert left.json["revision"] == proven and f"revisions {newest}–{newest} are left out" in left.err

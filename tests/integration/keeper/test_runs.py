@@ -273,7 +273,32 @@ def test_a_deleted_user_does_not_come_back_unasked_although_no_write_and_no_snap
     assert len(manifests(r.keeper, "full")) == 1
     assert "users or roles changed" in r.keeper.fails(rig.UNPROVEN, "restore", "--data-dir", str(r.folder / "latest")).err
     r.keeper.restore(earlier, "earlier")
+    proven = r.keeper.ok("restore", "--to", "proven", "-o", "json", "--data-dir", str(r.folder / "proven"))
+    assert proven.json["revision"] == earlier and "that change is left out, and so are revisions" in proven.err
     assert "repeat those changes" in r.keeper.ok("restore", "--unproven", "--data-dir", str(r.folder / "latest")).out
+
+
+@pytest.mark.parametrize("writes", [0, 5])
+def test_proven_is_the_newest_point_before_users_changed(new_rig: NewRig, writes: int) -> None:
+    r = new_rig("engram")
+    newest = r.client.put("large", "v" * 1_000_000)
+    r.keeper.ok("backup")
+    base = newest
+    r.keeper.configure(cluster_more="snapshot_bandwidth: 16KiB/s")
+    r.keeper.start()
+    for i in range(writes):
+        newest = r.client.put("before", str(i))
+        r.keeper.archived(newest)
+    r.client.call("/v3/auth/user/add", {"name": "bob", "options": {"no_password": True}})
+    if writes:
+        newest = r.client.put("after", "v")
+        r.keeper.archived(newest)
+    wait_for("a refusal", lambda: r.keeper.run("restore", "--data-dir", str(r.folder / f"latest-{time.time_ns()}")).code == rig.UNPROVEN)
+    r.keeper.kill()
+    revision = r.keeper.restore("proven", "proven")[1]["revision"]
+    assert base + max(0, writes - 1) <= revision <= base + writes
+    for later in range(revision + 1, newest + 1):
+        r.keeper.fails(rig.UNPROVEN, "restore", "--to", str(later), "--data-dir", str(r.folder / "later"))
 
 
 def test_a_deleted_user_does_not_come_back_unasked_with_the_snapshot_before_a_damaged_one(new_rig: NewRig) -> None:

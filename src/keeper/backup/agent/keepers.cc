@@ -32,6 +32,14 @@ bool BeganAfter(const repository::KeeperRecord& keeper, catalog::Time time) {
 
 }  // namespace
 
+bool KeeperState::SawQuorum() const {
+  return std::ranges::none_of(causes, [](const repository::Cause& cause) {
+    using enum catalog::RiskKind;
+    return cause.kind == kClusterSilent || cause.kind == kClusterRefuses ||
+           cause.kind == kQuorumLost;
+  });
+}
+
 std::string_view KeeperState::StateText() const {
   constexpr std::string_view kTexts[] = {"protected", "at risk", "stopped", "silent"};
   return kTexts[state];
@@ -61,6 +69,8 @@ std::optional<catalog::Time> ReleasedAt(const std::vector<repository::KeeperReco
       if (later.to() <= diary.to()) continue;
       if (later.host == diary.host && BeganAfter(other, diary.to())) release(other.first_named);
       if (!diary.timeline.empty() && !later.timeline.empty() && later.timeline != diary.timeline)
+        release(later.from());
+      if (!later.members.empty() && !diary.host.empty() && !later.members.contains(diary.host))
         release(later.from());
     }
   }

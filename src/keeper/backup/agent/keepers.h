@@ -3,6 +3,7 @@
 // Nothing lists a cluster's keepers, and a dead one cannot report its death. So each one that has
 // recorded a verdict is expected to go on, and is silent if it does not. It is no longer expected
 // once a person retires it, a new keeper begins on its host, or a restore replaces its cluster.
+// In the Helm chart, where pods come and go, it also ends with the member of its host's name.
 // Pure functions; any thread.
 #pragma once
 
@@ -31,6 +32,7 @@ struct KeeperState {
   bool dated_ahead = false;  // so its age cannot be told, and it counts as silent
 
   bool Runs() const { return state == kProtected || state == kAtRisk; }
+  bool SawQuorum() const;  // by its last verdict
   const std::string& Name() const { return host.empty() ? writer : host; }
   std::string_view StateText() const;
   std::string SilenceText() const;

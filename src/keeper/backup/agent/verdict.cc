@@ -318,15 +318,12 @@ void AdoptVerdictsOf(const std::vector<KeeperState>& keepers, Verdict* verdict) 
     if (!keeper.Runs()) continue;
     if (keeper.rpo.has_value())
       verdict->rpo = std::min(*keeper.rpo, verdict->rpo.value_or(*keeper.rpo));
-    bool quorum = true;
     for (const repository::Cause& cause : keeper.causes) {
-      quorum = quorum && cause.kind != RiskKind::kClusterSilent &&
-               cause.kind != RiskKind::kClusterRefuses && cause.kind != RiskKind::kQuorumLost;
       auto& [hosts, text] =
           causes.try_emplace(cause.kind, std::vector<std::string>(), cause.text).first->second;
       if (std::ranges::count(hosts, keeper.Name()) == 0) hosts.push_back(keeper.Name());
     }
-    verdict->quorum = verdict->quorum || quorum;
+    verdict->quorum = verdict->quorum || keeper.SawQuorum();
   }
   for (const auto& [kind, said] : causes) {
     verdict->suspect = verdict->suspect || kind == RiskKind::kAlarm ||
@@ -375,6 +372,7 @@ std::optional<DrillResult> JudgeDrill(const Evidence& evidence, catalog::Time no
 
 Verdict Judge(const config::Cluster& cluster, const Evidence& evidence, catalog::Time now) {
   Verdict verdict{.quorum = evidence.cluster.ok() && evidence.cluster->quorum};
+  if (verdict.quorum) verdict.members = evidence.cluster->members;
   std::vector<Risk>& risks = verdict.risks;
   if (evidence.stores.ok()) {
     JudgeHistory(*evidence.stores, evidence.cluster, &verdict);

@@ -58,9 +58,10 @@ struct Verdict {
   std::optional<base::Duration> rpo;
   bool suspect = false;  // the history broke, or a snapshot is suspect
   bool quorum = false;
-  std::optional<DrillResult> drill;  // the last one
-  bool tested = false;               // a drill has passed with the present set-up
-  std::string proof;                 // in a few words: "drill 2 d ago: restored and served"
+  std::vector<catalog::Member> members;  // as a quorum lists them; else empty
+  std::optional<DrillResult> drill;      // the last one
+  bool tested = false;                   // a drill has passed with the present set-up
+  std::string proof;                     // in a few words: "drill 2 d ago: restored and served"
   bool restore_point_overdue = false;
   bool drill_overdue = false;
   bool verification_overdue = false;

@@ -26,6 +26,7 @@
 #include "ops/revision_times.h"
 #include "ops/spooled.h"
 #include "ops/survey.h"
+#include "restore/build.h"
 #include "text/escape.h"
 #include "text/format.h"
 #include "text/times.h"
@@ -344,7 +345,11 @@ absl::StatusOr<catalog::RestorePoint> SettleLatest(const Context& context, const
       catalog::NewestProven(catalog::PartsOf(inventory, timeline), point.revision);
   if (newest_proven == point.revision || unproven == Unproven::kUse) return point;
   ASSIGN_OR_RETURN(const catalog::RestorePoint proven, plan(newest_proven));
-  if (unproven == Unproven::kSkip) return proven;
+  if (unproven == Unproven::kLeaveOut) {
+    context.messages.Warn(fmt::format("revisions {}–{} are left out: no digest proves them",
+                                      proven.revision + 1, point.revision));
+  }
+  if (unproven == Unproven::kSkip || unproven == Unproven::kLeaveOut) return proven;
   if (!choice.ask) return RefuseUnproven(context, point, proven, unproven);
   const bool wanted = choice.ask(fmt::format(
       "No digest proves revisions {}–{}, which were archived before the keeper had read the "
@@ -386,6 +391,35 @@ absl::StatusOr<catalog::RestorePoint> PointOfRevision(
           ? forks.OfLatest(point)
           : forks.OfRevision(point, timeline.has_value(), choice.state));
   return PlanOf(inventory, exact, point, std::nullopt);
+}
+
+// `latest`, or the last point before users or roles changed. Its snapshot is such a point.
+absl::StatusOr<catalog::RestorePoint> BeforeRightsChanged(const Context& context,
+                                                          const Backups& backups,
+                                                          const catalog::RestorePoint& latest) {
+  const catalog::Inventory& inventory = backups.inventory();
+  const auto has_changed = [&](const catalog::RestorePoint& point) {
+    return restore::RightsChanged(restore::MaterialsOf(inventory, point));
+  };
+  if (!has_changed(latest)) return latest;
+  int64_t kept = latest.base->last_revision;
+  for (int64_t changed = latest.revision; kept + 1 < changed;) {
+    const int64_t middle = kept + (changed - kept) / 2;
+    ASSIGN_OR_RETURN(const catalog::RestorePoint point,
+                     PointOrFailure(catalog::Find(inventory, middle, latest.timeline), inventory,
+                                    middle, latest.timeline));
+    (has_changed(point) ? changed : kept) = middle;
+  }
+  kept = catalog::NewestProven(catalog::PartsOf(inventory, latest.timeline), kept);
+  ASSIGN_OR_RETURN(catalog::RestorePoint point,
+                   PointOfRevision(context, backups, kept, latest.timeline, {}));
+  if (point.revision == point.base->last_revision) point.rights = point.base->rights;
+  context.messages.Warn(
+      fmt::format("users or roles changed after the last snapshot: that change is left out{}",
+                  kept < latest.revision
+                      ? fmt::format(", and so are revisions {}–{}", kept + 1, latest.revision)
+                      : ""));
+  return point;
 }
 
 void WarnOfDoubts(Messages& messages, const catalog::Inventory& inventory,
@@ -471,6 +505,9 @@ absl::StatusOr<catalog::RestorePoint> FindPoint(const Context& context, const Ba
   ASSIGN_OR_RETURN(catalog::RestorePoint point,
                    time != nullptr ? PointOfTime(context, backups, *time, timeline)
                                    : PointOfRevision(context, backups, target, timeline, choice));
+  if (choice.unproven == Unproven::kLeaveOut) {
+    ASSIGN_OR_RETURN(point, BeforeRightsChanged(context, backups, point));
+  }
   point = ReadablePoint(context, backups, point);
   WarnOfDoubts(context.messages, inventory, point);
   return point;

@@ -20,7 +20,9 @@ enum class Unproven {
   kRefuse,
   kOffer,  // as kRefuse, in a command that has --unproven
   kUse,
-  kSkip,  // for a drill: the newest proven revision, and of two histories the one seen last
+  kLeaveOut,  // the newest point that needs no --unproven, with a warning; two histories are
+              // refused
+  kSkip,      // for a drill: the newest proven revision, and of two histories the one seen last
 };
 
 // Shows a person both points, in place of that refusal. Returns whether to use the unproven

@@ -16,7 +16,7 @@ constexpr base::Duration kNoteVerdictEvery = std::chrono::seconds(1);
 constexpr base::Duration kDeliverVerdictWithin = std::chrono::seconds(30);
 constexpr base::Duration kDeliverLastVerdictWithin = std::chrono::seconds(3);
 
-repository::NotedVerdict NotedVerdictOf(const agent::AgentReport& report) {
+repository::NotedVerdict NotedVerdictOf(const agent::AgentReport& report, bool in_chart) {
   const agent::Verdict& verdict = report.verdict;
   repository::NotedVerdict noted{.rpo = verdict.rpo};
   if (report.state.timeline != catalog::Timeline()) noted.timeline = report.state.timeline.Name();
@@ -27,6 +27,10 @@ repository::NotedVerdict NotedVerdictOf(const agent::AgentReport& report) {
   }
   if (verdict.drill.has_value() && !verdict.drill->passed)
     noted.failed_drill = {verdict.drill->began, verdict.drill->took};
+  for (const catalog::Member& member : verdict.members) {
+    // One that has not started yet has no name.
+    if (in_chart && !member.name.empty()) noted.members.insert(member.name);
+  }
   return noted;
 }
 
@@ -72,7 +76,8 @@ absl::StatusOr<std::function<void()>> AddVerdictJobs(agent::ClusterAgent& keeper
   const std::function<void()> note = [&keeper, &stopping, recorder] {
     const agent::AgentReport report = keeper.report();
     // What fails because the daemon ends is no risk.
-    if (report.judged && !stopping) recorder->Note(NotedVerdictOf(report));
+    if (report.judged && !stopping)
+      recorder->Note(NotedVerdictOf(report, keeper.context().config.chart));
   };
   keeper.AddJob({.step = [note] {
     note();

@@ -66,15 +66,10 @@ class Builder {
     built_.storage_version = *materials.base.storage_version;
     built_.unproven = check == Check::kNone;
     total_bytes_ = materials.base.plain_bytes;
-    // A revert lowers the number.
-    const auto differ = [&](uint64_t rights) {
-      return rights != 0 && materials.base.rights != 0 && rights != materials.base.rights;
-    };
-    built_.rights_changed = differ(materials.rights);
+    built_.rights_changed = RightsChanged(materials);
     for (const catalog::Object& segment : materials.segments) {
       built_.segments += std::max(1U, segment.segments);
       total_bytes_ += segment.plain_bytes;
-      built_.rights_changed = built_.rights_changed || differ(segment.rights);
     }
   }
 
@@ -584,6 +579,15 @@ absl::StatusOr<uint64_t> StateOfDb(base::Files& files, base::Clock& clock, const
                                    int64_t revision) {
   ASSIGN_OR_RETURN(const auto db, bolt::DB::Open(files, path, {.read_only = true}, clock));
   return StateOfView(*db->BeginRead(), revision);
+}
+
+bool RightsChanged(const Materials& materials) {
+  // A revert lowers the number.
+  const auto differ = [&](uint64_t rights) {
+    return rights != 0 && materials.base.rights != 0 && rights != materials.base.rights;
+  };
+  return differ(materials.rights) ||
+         std::ranges::any_of(materials.segments, differ, &catalog::Object::rights);
 }
 
 absl::Status CheckFitToServe(const BuiltDb& built) {

@@ -36,6 +36,8 @@ struct Materials {
 
 // With the default for leases.
 Materials MaterialsOf(const catalog::Inventory& inventory, const catalog::RestorePoint& point);
+// Whether users or roles changed between the snapshot and the point.
+bool RightsChanged(const Materials& materials);
 
 // A HashKV that the file was found to have, as the log said it must.
 struct HashProof {

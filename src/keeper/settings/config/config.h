@@ -185,6 +185,8 @@ struct Dashboard {
 };
 
 struct Config {
+  // The keeper runs in a pod of the Helm chart, beside the member that has its host's name.
+  bool chart = false;
   std::string state_dir;
   std::string listen;  // "127.0.0.1:9380"
   std::string log_level = "info";

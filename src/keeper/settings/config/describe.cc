@@ -90,7 +90,7 @@ void DescribeStore(const Store& store, Lines* lines) {
 }
 
 void DescribeAccess(const Cluster& cluster, std::string* out, Lines* lines) {
-  lines->Raw("endpoints", List(cluster.endpoints));
+  if (!cluster.endpoints.empty()) lines->Raw("endpoints", List(cluster.endpoints));
   if (cluster.tls != Tls()) {
     lines->Raw("tls", "");
     Lines inner(out, "      ");
@@ -182,6 +182,7 @@ std::string StoreText(const Store& store) {
 std::string Describe(const Config& config) {
   std::string out;
   Lines lines(&out, "");
+  if (config.chart) lines.Raw("chart", "true");
   lines.Text("state_dir", config.state_dir);
   lines.Text("listen", config.listen);
   lines.Raw("log_level", config.log_level);

@@ -55,7 +55,8 @@ std::string FirstChecksText(const Cluster& cluster) {
 
 std::string FirstClusterText(const Cluster& cluster) {
   std::string text = SettingLine("  - ", "name", cluster.name);
-  text += "    endpoints:\n" + ListLines("      ", cluster.endpoints);
+  if (!cluster.endpoints.empty())
+    text += "    endpoints:\n" + ListLines("      ", cluster.endpoints);
   if (cluster.tls != Tls()) {
     text += "    tls:\n" + SettingLine("      ", "ca_file", cluster.tls.ca_file) +
             SettingLine("      ", "cert_file", cluster.tls.cert_file) +
@@ -167,7 +168,10 @@ absl::StatusOr<Cluster> ClusterOf(const ClusterFlags& flags, const Store& store)
 
 std::string FirstConfigText(const Config& config) {
   std::string text =
-      "# Written by `engram-keeper init`. After a change, run `engram-keeper check`.\n";
+      config.chart
+          ? "# Written by `engram-keeper chart secret`. The pod's environment has the "
+            "rest.\nchart: true\n"
+          : "# Written by `engram-keeper init`. After a change, run `engram-keeper check`.\n";
   text += SettingLine("", "state_dir", config.state_dir);
   text += SettingLine("", "listen", config.listen);
   text += "encryption:\n  recipients:  # the keepers' key, and the recovery key\n" +

@@ -1,11 +1,14 @@
 #include "config/load.h"
 
 #include <algorithm>
+#include <cstdlib>
 #include <map>
 
 #include "base/log.h"
 #include "base/status.h"
 #include "base/urls.h"
+#include "config/addresses.h"
+#include "config/flags.h"
 #include "config/keys.h"
 #include "config/sections.h"
 #include "config/units.h"
@@ -231,8 +234,8 @@ void ReadStores(Fields* root, Config* config) {
   });
 }
 
-void ReadClusters(Fields* root, Config* config) {
-  Surroundings surroundings;
+void ReadClusters(Fields* root, bool needs_endpoints, Config* config) {
+  Surroundings surroundings{.needs_endpoints = needs_endpoints};
   for (const Store& store : config->stores) {
     if (!store.name.empty()) surroundings.stores.insert(store.name);
   }
@@ -269,12 +272,44 @@ void ReadRoot(Fields* root, Config* config) {
   ReadEncryption(root, &config->encryption);
   ReadSigners(root, config);
   ReadStores(root, config);
-  ReadClusters(root, config);
+  root->Flag("chart", &config->chart);
+  ReadClusters(root, /*needs_endpoints=*/!config->chart, config);
+  if (config->chart && config->clusters.size() > 1) root->Fault("chart", "allows only one cluster");
+}
+
+// The parts that depend on the chart's values.
+absl::Status TakeVariables(const Variables& variables, Config* config) {
+  const auto take = [&](const char* name, std::string* setting) {
+    if (std::string value = variables(name); !value.empty()) *setting = std::move(value);
+  };
+  Cluster& cluster = config->clusters.front();
+  ClusterFlags access{.name = cluster.name, .endpoints = cluster.endpoints, .tls = cluster.tls};
+  if (const std::string urls = variables("ENGRAM_KEEPER_ENDPOINTS"); !urls.empty())
+    access.endpoints = SplitAtCommas(urls);
+  if (access.endpoints.empty())
+    return absl::InvalidArgumentError("ENGRAM_KEEPER_ENDPOINTS is not set");
+  take("ENGRAM_KEEPER_CACERT", &access.tls.ca_file);
+  take("ENGRAM_KEEPER_CERT", &access.tls.cert_file);
+  take("ENGRAM_KEEPER_KEY", &access.tls.key_file);
+  take("ENGRAM_KEEPER_USER", &access.user);
+  take("ENGRAM_KEEPER_PASSWORD_FILE", &access.password_file);
+  ASSIGN_OR_RETURN(const Cluster given, ClusterOf(access, config->stores.front()));
+  cluster.endpoints = given.endpoints;
+  cluster.tls = given.tls;
+  if (given.user.has_value()) cluster.user = given.user;
+  if (cluster.metrics_endpoints.size() != cluster.endpoints.size())
+    cluster.metrics_endpoints.clear();
+
+  take("ENGRAM_KEEPER_STATE_DIR", &config->state_dir);
+  if (const std::string fault = PathFault(config->state_dir); !fault.empty())
+    return absl::InvalidArgumentError("ENGRAM_KEEPER_STATE_DIR: " + fault);
+  return absl::OkStatus();
 }
 
 }  // namespace
 
-absl::StatusOr<Loaded> Parse(std::string_view text, std::string_view file) {
+absl::StatusOr<Loaded> Parse(std::string_view text, std::string_view file,
+                             const Variables& variables) {
   absl::StatusOr<std::vector<yaml::Value>> documents =
       yaml::Parse(text, {.bytes_max = kFileBytesMax});
   if (!documents.ok()) {
@@ -293,6 +328,11 @@ absl::StatusOr<Loaded> Parse(std::string_view text, std::string_view file) {
     if (documents->front().is_map()) ReadRoot(&root, &loaded.config);
   }
   RETURN_IF_ERROR(faults.AsStatus());
+  if (loaded.config.chart && variables) {
+    RETURN_IF_ERROR(base::Annotate(
+        TakeVariables(variables, &loaded.config),
+        fmt::format("{} has `chart: true`, and the environment does not fit", file)));
+  }
   loaded.warnings = faults.Warnings();
   return loaded;
 }
@@ -304,7 +344,10 @@ absl::StatusOr<Loaded> Load(base::Files& files, const std::string& path) {
                             info.is_directory ? "is a directory" : "is larger than 1 MiB");
   }
   ASSIGN_OR_RETURN(const std::string text, base::ReadFile(files, path));
-  return Parse(vault::AsUtf8(text).view(), path);
+  return Parse(vault::AsUtf8(text).view(), path, [](const char* name) {
+    const char* const value = std::getenv(name);
+    return std::string(value == nullptr ? "" : value);
+  });
 }
 
 const Store* Config::FindStore(const std::string& name) const {

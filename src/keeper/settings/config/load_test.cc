@@ -1,5 +1,7 @@
 #include "config/load.h"
 
+#include <map>
+
 #include "base/testing.h"
 
 namespace config {
@@ -495,6 +497,33 @@ TEST(Load, RefusesAnUnsafeDashboard) {
   ASSERT_OK_AND_ASSIGN(const Loaded open,
                        Parse(Whole() + "dashboard: {token_file: /t, listen: ':1'}", "k.yaml"));
   EXPECT_THAT(open.warnings, ElementsAre(HasSubstr("without TLS")));
+}
+
+TEST(Load, TakesThePodsVariablesOnlyInTheChart) {
+  std::map<std::string, std::string> set = {{"ENGRAM_KEEPER_STATE_DIR", "/data/keeper"},
+                                            {"ENGRAM_KEEPER_ENDPOINTS", "https://db-0.db:2379"},
+                                            {"ENGRAM_KEEPER_CACERT", "/tls/ca.crt"},
+                                            {"ENGRAM_KEEPER_CERT", "/tls/tls.crt"},
+                                            {"ENGRAM_KEEPER_KEY", "/tls/tls.key"},
+                                            {"ENGRAM_KEEPER_USER", "root"},
+                                            {"ENGRAM_KEEPER_PASSWORD_FILE", "/auth/password"}};
+  const Variables variables = [&](const char* name) { return set[name]; };
+  ASSERT_OK_AND_ASSIGN(const Loaded plain, Parse(Whole(), "k.yaml", variables));
+  EXPECT_EQ(plain.config, Parse(Whole(), "k.yaml")->config);
+
+  const std::string text = Replaced(Whole(), "    endpoints:", "    #") + "chart: true\n";
+  ASSERT_OK_AND_ASSIGN(const Loaded loaded, Parse(text, "k.yaml", variables));
+  const Cluster& cluster = loaded.config.clusters.front();
+  EXPECT_EQ(loaded.config.state_dir, "/data/keeper");
+  EXPECT_THAT(cluster.endpoints, ElementsAre("https://db-0.db:2379"));
+  EXPECT_EQ(cluster.tls, (Tls{"/tls/ca.crt", "/tls/tls.crt", "/tls/tls.key"}));
+  EXPECT_THAT(cluster.user, Optional(User{"root", {Secret::Source::kFile, "/auth/password"}}));
+
+  ASSERT_OK_AND_ASSIGN(const Loaded bare, Parse(text, "k.yaml"));
+  ASSERT_OK_AND_ASSIGN(const Loaded again, Parse(Describe(bare.config), "k.yaml"));
+  EXPECT_EQ(again.config, bare.config);
+  set["ENGRAM_KEEPER_STATE_DIR"] = "keeper";
+  EXPECT_THAT(Parse(text, "k.yaml", variables), StatusIs(StatusCode::kInvalidArgument));
 }
 
 }  // namespace

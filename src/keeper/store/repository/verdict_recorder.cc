@@ -102,13 +102,15 @@ void VerdictRecorder::Note(NotedVerdict verdict) {
     if (!paused && !changed && last.worst_rpo.has_value())
       last.worst_rpo = std::max(last.worst_rpo, verdict.rpo);
     const bool new_timeline = !open_->timeline.empty() && open_->timeline != verdict.timeline;
-    if (new_timeline || paused || changed || BeginsNewPeriod(last, now) ||
+    const bool new_members =
+        !open_->members.empty() && !verdict.members.empty() && open_->members != verdict.members;
+    if (new_timeline || new_members || paused || changed || BeginsNewPeriod(last, now) ||
         last.worst_rpo.has_value() != verdict.rpo.has_value()) {
       const catalog::Time from = paused ? now : last.to;
       // No span lasts over a day, so the diary ends within kDiaryLastsMax.
       const bool full = open_->spans.size() == kSpansOfDiaryMax ||
                         now - open_->from() > kDiaryLastsMax - std::chrono::hours(25);
-      if (new_timeline || full) {
+      if (new_timeline || new_members || full) {
         Begin(from);
       } else {
         open_->spans.push_back({.from = from});
@@ -121,6 +123,10 @@ void VerdictRecorder::Note(NotedVerdict verdict) {
   span.worst_rpo = std::max(span.worst_rpo, verdict.rpo);
   span.causes = std::move(verdict.causes);
   open_->timeline = std::move(verdict.timeline);
+  if (!verdict.members.empty() && open_->members != verdict.members) {
+    open_->members = std::move(verdict.members);
+    changed = true;
+  }
   open_->rpo = verdict.rpo;
   if (verdict.failed_drill.has_value() && failed_drill_ != verdict.failed_drill->began) {
     failed_drill_ = verdict.failed_drill->began;

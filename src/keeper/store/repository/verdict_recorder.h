@@ -26,6 +26,7 @@ struct NotedVerdict {
   std::optional<base::Duration> rpo;
   std::vector<Cause> causes;
   std::optional<FailedDrill> failed_drill;  // the last drill, if it failed
+  std::set<std::string> members = {};       // as in Diary; empty: not known now
 };
 
 class VerdictRecorder {

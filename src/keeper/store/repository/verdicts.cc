@@ -131,6 +131,7 @@ absl::StatusOr<nlohmann::json> EncodeDiary(const Diary& diary, const vault::Seal
                                            base::Random& random) {
   nlohmann::json out = {{"writer", diary.writer}, {"host", diary.host}};
   if (!diary.timeline.empty()) out["timeline"] = diary.timeline;
+  if (!diary.members.empty()) out["members"] = diary.members;
   if (diary.rpo.has_value()) out["rpo_ms"] = MillisecondsOf(*diary.rpo);
   if (diary.stopped) out["stopped"] = true;
   if (!diary.records.empty()) out["records"] = diary.records;
@@ -165,6 +166,7 @@ absl::StatusOr<Diary> DecodeDiary(std::string_view line, const ReaderKeys& keys)
     diary.writer = fmt::format("{:016x}", in.Id("writer"));
     diary.host = in.Text("host");
     diary.timeline = in.Text("timeline", false);
+    diary.members = in.SetOfTexts("members", false);
     diary.rpo = ReadMilliseconds(in, "rpo_ms");
     diary.stopped = in.Flag("stopped", false);
     diary.records = in.SetOfTexts("records", false);

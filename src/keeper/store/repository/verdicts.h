@@ -44,7 +44,9 @@ struct FailedDrill {
 struct Diary {
   std::string writer;
   std::string host;
-  std::string timeline;               // empty: the keeper had not reached its cluster
+  std::string timeline;  // empty: the keeper had not reached its cluster
+  // The names of the cluster's members, where each keeper's host is named as its member is.
+  std::set<std::string> members;
   std::vector<VerdictSpan> spans;     // in order; at least one
   std::optional<base::Duration> rpo;  // at its end
   bool stopped = false;               // the daemon ended in order
