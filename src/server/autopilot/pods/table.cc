@@ -38,9 +38,8 @@ std::optional<std::string> Silence(const Names& names, const Surroundings& aroun
   const int highest = around.peers.empty() ? 0 : around.peers.rbegin()->first;
   if (around.replicas.ok() && highest >= *around.replicas && !around.peers.at(highest).ok()) {
     return fmt::format(
-        "{} is a member, but beyond the replicas. Scale up until the cluster has a quorum: {} "
-        "scale statefulset {} --replicas={}",
-        names.Pod(highest), Kubectl(names), names.statefulset, highest + 1);
+        "{} is a member, but beyond the replicas. Set them to {} until the cluster has a quorum",
+        names.Pod(highest), highest + 1);
   }
   for (const auto& [ordinal, state] : around.peers) {
     if (state.ok()) continue;

@@ -1,6 +1,6 @@
 // The supervisor's rows for a pod: how it starts, what its running member does, and when it may
 // stop. Pure functions, in which the first row that matches decides. The table is in
-// docs/internals/member.md.
+// docs/internals/pods.md.
 #pragma once
 
 #include <cstdint>

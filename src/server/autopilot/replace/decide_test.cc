@@ -244,6 +244,31 @@ TEST_F(DecisionTest, AddsItselfOnlyWithinADayOfRemovingItselfFromThatCluster) {
   EXPECT_TRUE(Takes(Step::kMoveAside));
 }
 
+TEST_F(DecisionTest, APodThatIsNotListedAddsItselfAndIsNoReplacement) {
+  self_.joins = self_.is_pod = true;
+  Unlist();
+  EXPECT_FALSE(IsFirst());
+  for (uint64_t joins = 1; joins <= 2 * kReplacementsPerDayMax; ++joins) {
+    ASSERT_TRUE(Takes(Step::kAdd));
+    self_.journal.replacements = Recorded();
+    EXPECT_EQ(Recorded(), self_.journal.replacements) << "an attempt that is repeated is the same";
+    EXPECT_TRUE(self_.journal.pending()->promote);
+    self_.journal.replacements.back().new_id = 10 + joins;  // and a scale-down removes it
+  }
+  self_.data = {.cause = Cause::kDamaged, .has_files = true};
+  EXPECT_TRUE(Takes(Step::kMoveAside));
+  List({Started(2), Started(3), Learner(4)});
+  EXPECT_TRUE(Waits("no place for another learner"));
+
+  self_.data = {};
+  self_.journal = {};
+  cluster::Member added = Founder(1);
+  added.is_learner = true;
+  ListAs(added);
+  EXPECT_TRUE(Takes(Step::kJoin));
+  EXPECT_TRUE(Recorded().back().promote);
+}
+
 TEST_F(DecisionTest, OnlyALostLogExcusesAnotherClusterId) {
   self_.data = {.cause = Cause::kRemoved, .cluster_id = 5};
   EXPECT_TRUE(GivesUp("of cluster 5, and its peers of cluster 4d"));

@@ -1,0 +1,254 @@
+#include "pods/table.h"
+
+#include <gmock/gmock.h>
+
+#include <array>
+#include <memory>
+#include <set>
+#include <vector>
+
+#include "base/testing.h"
+
+namespace pods {
+namespace {
+
+using testing::HasSubstr;
+using MaybeRecord = absl::StatusOr<std::optional<Record>>;
+
+constexpr uint64_t kCluster = 0xc1;
+constexpr uint64_t kOtherCluster = 0xc2;
+constexpr char kTime[] = "2027-01-08T14:30:00Z";
+
+constexpr uint64_t IdOf(int ordinal) { return 0x10 + static_cast<uint64_t>(ordinal); }
+
+Names NamesOf(int ordinal) { return {"kv", "shop", ordinal, "http://", ".peers:2380"}; }
+
+absl::Status Down() { return absl::UnavailableError("down"); }
+
+PodState Running(int ordinal, bool has_quorum, uint64_t last_index = 5) {
+  return {.holding = Holding::kMember,
+          .cluster_id = kCluster,
+          .member_id = IdOf(ordinal),
+          .has_quorum = has_quorum,
+          .has_joined = true,
+          .last_term = 2,
+          .last_index = last_index};
+}
+
+std::vector<absl::StatusOr<PodState>> EveryStateOf(int ordinal) {
+  PodState stopping = Running(ordinal, true);
+  stopping.is_stopping = true;
+  PodState foreign = Running(ordinal, true);
+  foreign.cluster_id = kOtherCluster;
+  std::vector<absl::StatusOr<PodState>> states = {Down(),
+                                                  stopping,
+                                                  foreign,
+                                                  Running(ordinal, true),
+                                                  Running(ordinal, false),
+                                                  Running(ordinal, false, 9)};
+  for (const Holding holding : kHoldings) {
+    if (holding != Holding::kMember) states.emplace_back(PodState{.holding = holding});
+  }
+  return states;
+}
+
+// Every state of the two others of three pods.
+std::vector<PeerStates> EveryPeersOf(int own) {
+  const int a = (own + 1) % 3;
+  const int b = (own + 2) % 3;
+  std::vector<PeerStates> all;
+  for (const auto& first : EveryStateOf(a)) {
+    for (const auto& second : EveryStateOf(b)) all.push_back({{a, first}, {b, second}});
+  }
+  return all;
+}
+
+Record Served(std::string survivor = "") {
+  return {.cluster_id = kCluster,
+          .served = true,
+          .members = {{IdOf(0), 0}, {IdOf(1), 1}, {IdOf(2), 2}},
+          .survivor = std::move(survivor),
+          .version = "1"};
+}
+
+std::vector<Surroundings> EverySurroundingsOf(int own) {
+  const std::vector<MaybeRecord> records = {
+      Down(),
+      std::optional<Record>(),
+      Served(),
+      Served("kv-0"),
+      Served("kv-2"),
+      Record{.cluster_id = kOtherCluster, .served = true},
+      Record{.cluster_id = kCluster},
+      Record{.cluster_id = kCluster, .restored = kTime},
+      Record{.cluster_id = kCluster, .restored = kTime, .served = true}};
+  std::vector<Surroundings> all;
+  for (const absl::StatusOr<int>& replicas :
+       std::vector<absl::StatusOr<int>>{Down(), absl::NotFoundError("deleted"), 0, 1, 2, 3}) {
+    for (const MaybeRecord& record : records) {
+      for (const PeerStates& peers : EveryPeersOf(own)) all.push_back({replicas, record, peers});
+    }
+  }
+  return all;
+}
+
+size_t CountPeers(const Surroundings& around, bool (*is)(const PodState&)) {
+  size_t count = 0;
+  for (const auto& [ordinal, state] : around.peers) count += state.ok() && is(*state) ? 1 : 0;
+  return count;
+}
+
+bool IsEmpty(const PodState& state) { return state.holding == Holding::kNothing; }
+bool IsVoting(const PodState& state) { return state.has_quorum && state.cluster_id == kCluster; }
+
+// What no row may do, whichever matches.
+bool KeepsStartRules(int ordinal, const StartFacts& facts, const StartDecision& decision) {
+  const Surroundings& around = facts.around;
+  if (facts.own == Holding::kFiles || decision.step == StartStep::kStart)
+    return facts.own == Holding::kFiles && decision.step == StartStep::kStart;
+  if (decision.step == StartStep::kWait) return !decision.reason.empty();
+  if (!around.record.ok() || ordinal >= around.replicas.value_or(0)) return false;
+  if (decision.step == StartStep::kJoin || decision.step == StartStep::kMoveAside) {
+    bool has_quorum = false;
+    for (const auto& [other, state] : around.peers) {
+      has_quorum |=
+          state.ok() && state->has_quorum &&
+          (!around.record->has_value() || (*around.record)->cluster_id == state->cluster_id);
+    }
+    return has_quorum &&
+           (decision.step == StartStep::kMoveAside) == (facts.own == Holding::kRemoved);
+  }
+  if (ordinal != 0 || facts.own != Holding::kNothing || CountPeers(around, IsEmpty) != 2)
+    return false;
+  if (decision.step == StartStep::kFindBackups) return !facts.backups.has_value();
+  if (!facts.backups.has_value() || !facts.backups->ok() || **facts.backups == Backups::kLive)
+    return false;
+  const Record record = around.record->value_or(Record());
+  if (decision.step == StartStep::kFound) {
+    return **facts.backups == Backups::kNone && facts.restore != kTime && !record.served &&
+           record.restored.empty();
+  }
+  if (facts.restore == kTime) return !record.served || record.restored != kTime;
+  return facts.restore == kRestoreLatest && **facts.backups == Backups::kExist;
+}
+
+TEST(PodTable, AStartKeepsTheRulesForEveryInput) {
+  const std::vector<std::optional<absl::StatusOr<Backups>>> backups = {
+      std::nullopt, absl::StatusOr<Backups>(Down()), Backups::kNone, Backups::kExist,
+      Backups::kLive};
+  std::set<StartStep> taken;
+  for (const int ordinal : {0, 2}) {
+    const Names names = NamesOf(ordinal);
+    for (const Surroundings& around : EverySurroundingsOf(ordinal)) {
+      StartFacts facts{.around = around};
+      for (const Holding own :
+           {Holding::kFiles, Holding::kNothing, Holding::kDamaged, Holding::kRemoved}) {
+        for (size_t i = 0; i < 3 * backups.size(); ++i) {
+          facts.own = own;
+          facts.restore = std::array{kRestoreLatest, kRestoreNever, kTime}[i % 3];
+          facts.backups = backups[i / 3];
+          const StartDecision decision = DecideStart(names, facts);
+          ASSERT_TRUE(KeepsStartRules(ordinal, facts, decision))
+              << "step " << static_cast<int>(decision.step) << " of pod " << ordinal;
+          taken.insert(decision.step);
+        }
+      }
+    }
+  }
+  EXPECT_EQ(taken.size(), 7);
+}
+
+cluster::Membership::ViewPtr Voters(int count) {
+  cluster::Membership::View view;
+  for (int i = 0; i < count; ++i)
+    view.members[IdOf(i)] = {.id = IdOf(i), .peer_urls = {NamesOf(0).PeerUrl(i)}};
+  return std::make_shared<const cluster::Membership::View>(view);
+}
+
+bool KeepsRunRules(int ordinal, const MemberFacts& facts, const RunDecision& decision) {
+  const Surroundings& around = facts.around;
+  const Record* const record = around.known_record();
+  const bool is_foreign = record != nullptr && record->cluster_id != kCluster;
+  if (is_foreign || decision.step == RunStep::kRetire)
+    return is_foreign && decision.step == RunStep::kRetire;
+  const bool leads = facts.leader == IdOf(ordinal);
+  const int replicas = around.replicas.value_or(0);
+  const int target = static_cast<int>(decision.member - IdOf(0));
+  const auto votes = [&](int other) {
+    return around.peers.at(other).ok() && IsVoting(*around.peers.at(other));
+  };
+  switch (decision.step) {
+    case RunStep::kGoOnAlone: {
+      const auto cannot_vote = [](const PodState& state) {
+        return IsEmpty(state) || state.holding == Holding::kRemoved;
+      };
+      return facts.leader == 0 && record != nullptr &&
+             record->survivor == NamesOf(0).Pod(ordinal) && CountPeers(around, cannot_vote) == 2;
+    }
+    case RunStep::kRemove:  // the other two of three must vote
+      return leads && replicas > 0 && ordinal < replicas && target >= replicas &&
+             votes(3 - ordinal - target);
+    case RunStep::kHandOver:
+      return leads && ordinal >= replicas && target < replicas && votes(target) &&
+             !around.peers.at(target)->is_stopping;
+    case RunStep::kUpdateRecord:
+      return around.record.ok() && (leads || (facts.leader == 0 && record == nullptr));
+    case RunStep::kWait:
+      return !decision.reason.empty();
+    default:
+      return facts.leader != 0;
+  }
+}
+
+bool KeepsStopRules(int ordinal, const MemberFacts& facts, bool stays) {
+  const absl::StatusOr<int>& replicas = facts.around.replicas;
+  if (absl::IsNotFound(replicas.status()) || replicas.value_or(1) == 0) return !stays;
+  if (ordinal >= replicas.value_or(3)) return stays;
+  const size_t voting = CountPeers(facts.around, IsVoting);
+  const auto is_stopping = [](const PodState& state) { return state.is_stopping; };
+  if (voting == 2 && (ordinal == 0 || CountPeers(facts.around, is_stopping) == 0)) return !stays;
+  return stays || (voting == 0 && facts.leader == 0);
+}
+
+TEST(PodTable, AMemberAndItsStopKeepTheRulesForEveryInput) {
+  std::set<RunStep> taken;
+  for (const int ordinal : {0, 2}) {
+    const Names names = NamesOf(ordinal);
+    for (const Surroundings& around : EverySurroundingsOf(ordinal)) {
+      for (const uint64_t leader : {uint64_t{0}, IdOf(ordinal), IdOf(1)}) {
+        const MemberFacts facts{Running(ordinal, leader != 0), leader, Voters(3), around};
+        const RunDecision decision = DecideRun(names, facts);
+        ASSERT_TRUE(KeepsRunRules(ordinal, facts, decision))
+            << "step " << static_cast<int>(decision.step) << " of pod " << ordinal;
+        ASSERT_TRUE(KeepsStopRules(ordinal, facts, ReasonToStay(names, facts).has_value()));
+        taken.insert(decision.step);
+      }
+    }
+  }
+  EXPECT_EQ(taken.size(), 7);
+}
+
+TEST(PodTable, AbsentMembersKeepALonePodFromRestoring) {
+  const StartFacts facts{.around = {1, Served(), {{1, Down()}, {2, Down()}}},
+                         .backups = Backups::kExist};
+  EXPECT_THAT(DecideStart(NamesOf(0), facts).reason, HasSubstr("Set them to 3"));
+}
+
+TEST(PodTable, OfTwoSurvivorsOnlyTheOneWithTheNewerLogGoesOn) {
+  const PodState empty{.holding = Holding::kNothing};
+  MemberFacts facts{
+      .own = Running(0, false),
+      .view = Voters(5),
+      .around = {
+          5, Served("kv-0"), {{1, empty}, {2, empty}, {3, empty}, {4, Running(4, false, 6)}}}};
+  EXPECT_THAT(DecideRun(NamesOf(0), facts).reason,
+              HasSubstr("kubectl -n shop annotate --overwrite configmap kv-record "
+                        "engram/survivor=kv-4"));
+  facts.own.last_index = 6;
+  EXPECT_EQ(DecideRun(NamesOf(0), facts).step, RunStep::kGoOnAlone);
+  facts.own.has_joined = false;
+  EXPECT_EQ(DecideRun(NamesOf(0), facts).step, RunStep::kWait);
+}
+
+}  // namespace
+}  // namespace pods
