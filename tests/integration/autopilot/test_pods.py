@@ -1,0 +1,186 @@
+"""Real members with --engram-statefulset, under a stand-in for the API server. tests/lab/test_chart_releases.py has the real one."""
+import contextlib
+import http.server
+import json
+import os
+import shutil
+import signal
+import ssl
+import subprocess
+import threading
+from pathlib import Path
+
+import private_dns
+import pytest
+from engram_testing import ENGRAM, Server, b64, scratch, wait_for
+from harness import certificates
+
+ACCOUNT = Path("/var/run/secrets/kubernetes.io/serviceaccount")
+SERVES = "ready to serve client requests"
+
+
+class Api(http.server.BaseHTTPRequestHandler):
+    """The server has `replicas`, `record` and `is_down`."""
+
+    def log_message(self, *_):
+        pass
+
+    def reply(self, status, body):
+        data = json.dumps(body).encode()
+        self.send_response(status)
+        self.send_header("Content-Length", str(len(data)))
+        self.end_headers()
+        self.wfile.write(data)
+
+    def do_GET(self):
+        assert self.headers["Authorization"] == "Bearer the-token"
+        if self.server.is_down:
+            self.reply(503, {"message": "it is down"})
+        elif self.path == "/apis/apps/v1/namespaces/shop/statefulsets/kv/scale":
+            self.reply(200, {"kind": "Scale", "spec": {"replicas": self.server.replicas}})
+        else:
+            assert self.path == "/api/v1/namespaces/shop/configmaps/kv-record"
+            self.reply(*((200, self.server.record) if self.server.record else (404, {"reason": "NotFound"})))
+
+    def do_PATCH(self):
+        record = json.loads(self.rfile.read(int(self.headers["Content-Length"])))
+        version = self.server.record and self.server.record["metadata"]["resourceVersion"]
+        if record["metadata"].get("resourceVersion") != version:
+            return self.reply(409, {"reason": "Conflict"})
+        record["metadata"]["resourceVersion"] = str(int(version or 0) + 1)
+        self.server.record = record
+        return self.reply(200, record)
+
+
+class Pod(Server):
+    http_timeout = 10
+
+    def __init__(self, folder, ordinal, env):
+        super().__init__(folder / f"kv-{ordinal}", args=[f"--engram-root-password-file={folder}/password", "--bcrypt-cost=4"], env=env)
+        self.name, self.address = f"kv-{ordinal}", f"127.0.1.{ordinal + 1}"
+
+    def command(self):
+        return [self.program, "--engram-statefulset=kv", f"--name={self.name}", f"--data-dir={self.data_dir}", f"--listen-client-urls=http://{self.endpoint}",
+                f"--advertise-client-urls=http://{self.endpoint}", f"--listen-peer-urls=http://{self.address}:2380",
+                f"--initial-advertise-peer-urls=http://{self.name}.test:2380", *self.args]
+
+    def as_root(self, path, request):
+        token = self.ok("/v3/auth/authenticate", {"name": "root", "password": "secret"})["token"]
+        status, _, body = self.http("POST", f"/v3/{path}", json.dumps(request), {"Authorization": token})
+        assert status == 200, body
+        return json.loads(body)
+
+    def voters(self):
+        return sorted(one["name"] for one in self.as_root("cluster/member/list", {"linearizable": True})["members"] if not one.get("isLearner"))
+
+    def has_the_key(self):
+        return self.call("/v3/kv/range", {"key": b64("key")})[0] != 200 and "kvs" in self.as_root("kv/range", {"key": b64("key")})
+
+    def lose_volume(self):
+        self.kill()
+        shutil.rmtree(self.data_dir)
+
+    def await_text(self, text):
+        wait_for(f"{self.name} to say {text!r}", lambda: self.says(text), seconds=120)
+
+
+@contextlib.contextmanager
+def release(resolver, replicas):
+    with scratch() as folder, contextlib.ExitStack() as cleanup:
+        pki = certificates.Pki(folder)
+        authority = pki.authority("kubernetes")
+        serving = pki.issue("api", authority, certificates.names("DNS:api.test"))
+        subprocess.run(["mount", "-t", "tmpfs", "tmpfs", "/var/run"], check=True)
+        ACCOUNT.mkdir(parents=True)
+        for name, text in {"ca.crt": authority.pem, "token": "the-token", "namespace": "shop"}.items():
+            (ACCOUNT / name).write_text(text)
+        (folder / "password").write_text("secret\r\n")
+
+        api = http.server.HTTPServer(("127.0.0.1", 6443), Api)
+        api.replicas, api.record, api.is_down = replicas, None, False
+        tls = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+        tls.load_cert_chain(pki.file(serving), serving.key.path)
+        api.socket = tls.wrap_socket(api.socket, server_side=True)
+        threading.Thread(target=api.serve_forever, daemon=True).start()
+
+        pods = [Pod(folder, ordinal, {**os.environ, "KUBERNETES_SERVICE_HOST": "api.test", "KUBERNETES_SERVICE_PORT": "6443"}) for ordinal in range(3)]
+        resolver.hosts |= {"api.test": "127.0.0.1"} | {f"{pod.name}.test": pod.address for pod in pods}
+        for pod in pods:
+            cleanup.callback(lambda pod=pod: pod.process and (pod.kill(), print(pod.name, pod.output()[-3000:])))
+        yield api, pods
+
+
+def serve(*pods):
+    for pod in pods:
+        pod.start(wait=False)
+    for pod in pods:
+        pod.await_text(SERVES)
+
+
+def grows_shrinks_and_survives(resolver):
+    with release(resolver, 3) as (api, pods):
+        first, second, third = pods
+        serve(*pods)
+        first.as_root("kv/put", {"key": b64("key")})
+        assert third.has_the_key() and third.voters() == ["kv-0", "kv-1", "kv-2"]
+
+        api.replicas = 1
+        for pod in (second, third):
+            pod.process.send_signal(signal.SIGTERM)
+        for pod in (second, third):
+            pod.process.wait(60)
+        assert first.voters() == ["kv-0"]
+
+        api.replicas = 2
+        serve(second)
+        assert second.says("moved this pod's old files aside") and second.has_the_key()
+
+        first.lose_volume()
+        first.start(wait=False)
+        second.await_text("engram/survivor=kv-1")
+        assert not first.says(SERVES)
+        api.record["metadata"]["annotations"] = {"engram/survivor": "kv-1"}
+        first.await_text(SERVES)
+        assert first.has_the_key() and first.voters() == ["kv-0", "kv-1"]
+        assert not api.record["metadata"]["annotations"]["engram/survivor"]
+
+
+def test_pods_found_join_leave_and_go_on_from_a_survivor():
+    private_dns.run(grows_shrinks_and_survives)
+
+
+def needs_the_api_server_only_without_data(resolver):
+    with release(resolver, 1) as (api, (pod, *_)):
+        api.is_down = True
+        pod.start(wait=False).await_text("the API server responds 503: it is down")
+        api.is_down = False
+        pod.await_text(SERVES)
+        pod.as_root("kv/put", {"key": b64("key")})
+        api.is_down = True
+        assert pod.restart().has_the_key()
+
+        api.is_down = False
+        pod.lose_volume()
+        pod.start(wait=False).await_text("kubectl -n shop delete configmap kv-record")
+        assert not pod.says(SERVES)
+        api.record = None
+        pod.await_text(SERVES)
+        assert not pod.has_the_key()
+
+
+def test_only_a_pod_without_data_waits_for_the_api_server_and_a_person():
+    private_dns.run(needs_the_api_server_only_without_data)
+
+
+@pytest.mark.parametrize(("flags", "reason"), [
+    ("--engram-root-password-file=/password", "--engram-root-password-file needs --engram-statefulset"),
+    ("--engram-statefulset=kv --name=kv-01", "must be that of a pod of --engram-statefulset"),
+    ("--engram-statefulset=kv --name=kv-0", "must be one URL whose host begins with"),
+    ("--engram-statefulset=kv --force-new-cluster", "--force-new-cluster does not go with"),
+    ("--engram-statefulset=kv --engram-autopilot=false", "needs autopilot"),
+    ("--engram-statefulset=kv --engram-restore=yesterday", "with --engram-backups, also a time"),
+    ("--engram-statefulset=kv --name=kv-0 --initial-advertise-peer-urls=http://kv-0.test:2380", "needs a pod with a service account")])
+def test_wrong_flags_change_nothing(tmp_path, flags, reason):
+    done = subprocess.run([ENGRAM, *flags.split()], cwd=tmp_path, env={}, capture_output=True, text=True, timeout=60)
+    assert done.returncode == 1 and reason in done.stderr.splitlines()[-1]
+    assert not list(tmp_path.iterdir())
