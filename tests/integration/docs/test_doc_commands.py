@@ -121,7 +121,7 @@ def test_the_keepers_first_screen_explains_twelve_commands_and_names_the_others(
 
 
 def help_scenario(resolver):
-    """`recover`, `apply` and a static pod need nodes: test_recover.py, test_runbook.py and test_nodes.py have those. `chart` needs a bucket: see test_chart.py."""
+    """`recover`, `apply` and a static pod need nodes: test_recover.py, test_runbook.py and test_nodes.py have those. test_chart.py has `chart`."""
     with manual_host(resolver) as host:
         for command in sorted(help_examples(), key=lambda example: " init " in example):
             if not re.search(r" (protect|recover|switch|apply|chart|--static-pod)( |$)", command):
