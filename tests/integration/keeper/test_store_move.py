@@ -56,12 +56,13 @@ def kill_move_between_keepers(operator, plane):
     assert "new" in settings_of(first) and "fleet" in settings_of(second)
 
 
-def test_a_copy_that_is_there_already_is_completed_unless_it_differs(site):
+@pytest.mark.parametrize("damage", [lambda data: data[:100], lambda data: data[:-1] + bytes([data[-1] ^ 1])], ids=["cut", "flipped"])
+def test_a_copy_that_is_there_already_is_completed_unless_it_differs(site, damage):
     values = written_by_each(site.add_cluster("trade", keepers=2), "early")
     shutil.copytree(site.folder / "store", site.folder / "new")
     values |= written_by_each(site, "after the copy")
     cut = site.folder / "new" / site.run("list", "--kit", site.kit, "--store", "new", "-o", "json").json[0]["name"]
-    cut.write_bytes(cut.read_bytes()[:100])
+    cut.write_bytes(damage(cut.read_bytes()))
     before = [keeper.read_text() for keeper in site.keepers["trade"]]
     assert cut.name in move(site, "new", code=UNSAFE).err and [keeper.read_text() for keeper in site.keepers["trade"]] == before
     cut.unlink()

@@ -32,20 +32,20 @@ Backups BackupsToMove(const Context& context) {
                      {.cancelled = context.cancelled});
 }
 
-// What a store has already is not copied again, and another program may have cut it short.
+// What a store has already is not copied again, and another program may have damaged it.
 absl::Status CheckEarlierCopy(const Context& context, const Passage& passage,
                               const config::Store& original) {
   if (!passage.to.path.empty() && !base::Exists(context.env.files, passage.to.path))
     return absl::OkStatus();
   ASSIGN_OR_RETURN(const auto from, OpenForMove(context, passage, original));
   ASSIGN_OR_RETURN(const auto to, OpenForMove(context, passage, passage.to));
-  const auto names = maintenance::CopiesOfAnotherSize(BackupsToMove(context), *from, *to);
+  const auto names = maintenance::CopiesThatDiffer(BackupsToMove(context), *from, *to);
   if (!names.ok()) return WithExit(kUnreachable, names.status());
   if (names->empty()) return absl::OkStatus();
   return Failure(
       kUnsafe,
-      fmt::format("{} has a copy of {}{} that differs from the original: delete it "
-                  "there, or give an empty store",
+      fmt::format("{} has a copy of {}{} that differs from the original: if `verify --all` "
+                  "passes, delete it there; or give an empty store",
                   config::PortableLocation(passage.to).location, names->front(),
                   names->size() > 1 ? fmt::format(" and {} more", names->size() - 1) : ""));
 }

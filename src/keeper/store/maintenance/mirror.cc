@@ -210,6 +210,26 @@ class Mirrorer {
   bool whole_ ABSL_GUARDED_BY(mutex_) = true;
 };
 
+absl::StatusOr<base::Digest> DigestIn(stores::Store& store, const stores::ObjectInfo& object,
+                                      const base::Clock& clock) {
+  vault::NullSink nowhere;
+  vault::HashingSink hashing(nowhere);
+  RETURN_IF_ERROR(store.Get(object.name, 0, stores::kToTheEnd, hashing,
+                            stores::Deadline::ForBytes(clock, object.bytes)));
+  RETURN_IF_ERROR(hashing.Finish());
+  return hashing.digest();
+}
+
+// False if one of them has been pruned since it was listed.
+absl::StatusOr<bool> BytesDiffer(stores::Store& from, stores::Store& to,
+                                 const stores::ObjectInfo& object, const base::Clock& clock) {
+  const absl::StatusOr<base::Digest> original = DigestIn(from, object, clock);
+  const absl::StatusOr<base::Digest> copy = original.ok() ? DigestIn(to, object, clock) : original;
+  if (absl::IsNotFound(copy.status())) return false;
+  RETURN_IF_ERROR(base::Annotate(copy.status(), "cannot compare the copies of " + object.name));
+  return *original != *copy;
+}
+
 }  // namespace
 
 absl::StatusOr<Mirrored> Mirror(const repository::Repository& backups, stores::Store& from,
@@ -218,9 +238,8 @@ absl::StatusOr<Mirrored> Mirror(const repository::Repository& backups, stores::S
   return Mirrorer(backups, from, to, on_progress).Run();
 }
 
-absl::StatusOr<std::vector<std::string>> CopiesOfAnotherSize(const repository::Repository& backups,
-                                                             stores::Store& from,
-                                                             stores::Store& to) {
+absl::StatusOr<std::vector<std::string>> CopiesThatDiffer(const repository::Repository& backups,
+                                                          stores::Store& from, stores::Store& to) {
   const std::string& cluster = backups.cluster().name;
   std::vector<std::string> names;
   ASSIGN_OR_RETURN(auto copies, repository::ObjectsOfCluster(to, cluster, backups.Deadlines()));
@@ -228,15 +247,30 @@ absl::StatusOr<std::vector<std::string>> CopiesOfAnotherSize(const repository::R
   std::ranges::sort(copies, {}, &stores::ObjectInfo::name);
   ASSIGN_OR_RETURN(const auto originals,
                    repository::ObjectsOfCluster(from, cluster, backups.Deadlines()));
+  std::vector<const stores::ObjectInfo*> of_one_size;
   for (const stores::ObjectInfo& object : originals) {
     // Keepers rewrite these.
     const bool is_note = object.name.find('=') < object.name.find('/') &&
                          !object.name.starts_with(repository::KitFolderName(cluster));
     if (is_note || PlaceOfHead(object.name).has_value()) continue;
     const auto copy = std::ranges::lower_bound(copies, object.name, {}, &stores::ObjectInfo::name);
-    if (copy != copies.end() && copy->name == object.name && copy->bytes != object.bytes)
+    if (copy == copies.end() || copy->name != object.name) continue;
+    if (copy->bytes == object.bytes) {
+      of_one_size.push_back(&object);
+    } else {
       names.push_back(object.name);
+    }
   }
+  base::Mutex mutex;
+  const auto compare = [&](size_t i) -> absl::Status {
+    ASSIGN_OR_RETURN(const bool differ,
+                     BytesDiffer(from, to, *of_one_size[i], backups.env().clock));
+    const base::MutexLock lock(mutex);
+    if (differ) names.push_back(of_one_size[i]->name);
+    return absl::OkStatus();
+  };
+  RETURN_IF_ERROR(stores::ForEachInParallel(to, of_one_size.size(), compare));
+  std::ranges::sort(names);
   return names;
 }
 

@@ -25,10 +25,9 @@ absl::StatusOr<Mirrored> Mirror(const repository::Repository& backups, stores::S
                                 stores::Store& to,
                                 const std::function<void(uint64_t, uint64_t)>& on_progress);
 
-// The backups, logs and kit records that both have, but not with one size. Mirror leaves those as
-// they are.
-absl::StatusOr<std::vector<std::string>> CopiesOfAnotherSize(const repository::Repository& backups,
-                                                             stores::Store& from,
-                                                             stores::Store& to);
+// The backups, logs and kit records that both have, but with other bytes. Mirror leaves those as
+// they are. It reads both copies of each that has one size.
+absl::StatusOr<std::vector<std::string>> CopiesThatDiffer(const repository::Repository& backups,
+                                                          stores::Store& from, stores::Store& to);
 
 }  // namespace maintenance
