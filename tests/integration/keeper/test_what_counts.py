@@ -65,7 +65,7 @@ def test_routine_clean_up_and_expiring_keys_stop_nothing(member, new_keeper):
     keeper.fails(UNPROVEN, "backup")
 
 
-def test_a_restore_to_a_time_has_the_user_that_was_deleted_later(member, new_keeper, adopt):
+def test_a_time_between_two_sets_of_users_gives_the_earlier_ones_only_if_asked(member, new_keeper, adopt):
     keeper, client = new_keeper([member], segment=0), client_of(member)
     client.put("/key", "1")
     client.call("/v3/auth/user/add", {"name": "alice", "password": "secret"})
@@ -75,7 +75,9 @@ def test_a_restore_to_a_time_has_the_user_that_was_deleted_later(member, new_kee
     client.call("/v3/auth/user/delete", {"name": "alice"})
     keeper.ok("backup")
 
-    folder, _ = keeper.restore(datetime.fromtimestamp(before, UTC).strftime("%Y-%m-%dT%H:%M:%SZ"), "restored")
+    then = datetime.fromtimestamp(before, UTC).strftime("%Y-%m-%dT%H:%M:%SZ")
+    assert "users or roles changed" in keeper.fails(UNPROVEN, "restore", "--to", then, "--data-dir", str(keeper.folder / "refused")).err
+    folder, _ = keeper.restore(then, "restored", "--unproven")
     restored = adopt(Member("engram", folder))
     restored.name = "default"
     assert restored.start().client().call("/v3/auth/user/list")["users"] == ["alice"]

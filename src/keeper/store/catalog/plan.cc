@@ -117,8 +117,7 @@ const Object* BaseOf(const View& view, int64_t revision) {
 }
 
 // A keeper only sees that users or roles have changed since it last looked. So later ones may have
-// been in force at `time`, unless it still saw those of `base` afterwards. Between two snapshots of
-// one revision, with no daemon, a time is the only way to ask for the earlier users.
+// been in force at `time`, unless it still saw those of `base` afterwards.
 uint64_t RightsPossibleAt(const View& view, const Object& base, Time time) {
   uint64_t later = base.rights;
   const auto head = view.inventory.rights.find(view.timeline);
@@ -131,7 +130,7 @@ uint64_t RightsPossibleAt(const View& view, const Object& base, Time time) {
     if (o.former_rights == base.rights && o.former_rights_until >= time) return base.rights;
     if (SeenOf(o).to < time) continue;
     if (o.rights == base.rights) return base.rights;
-    if (o.former_rights != 0 || o.last_revision > base.last_revision) later = o.rights;
+    if (o.former_rights != 0 || o.last_revision >= base.last_revision) later = o.rights;
   }
   return later;
 }
