@@ -12,6 +12,7 @@
 #include "ops/backups.h"
 #include "ops/kit.h"
 #include "ops/kit_source.h"
+#include "ops/namesake.h"
 #include "ops/setup_records.h"
 #include "repository/keyring.h"
 #include "repository/store_contents.h"
@@ -100,9 +101,7 @@ absl::Status CheckRecords(repository::Environment env, const config::Config& con
   return absl::OkStatus();
 }
 
-// The new kit would lose sight of the first cluster, and a theft would replace the keys of only
-// one. A store that cannot be read may be lost, which is the usual reason to give another.
-absl::Status CheckNoNamesake(repository::Environment env, const config::Config& config,
+absl::Status CheckNameOfInit(repository::Environment env, const config::Config& config,
                              const InitRequest& request) {
   const std::string& name = config.clusters.front().name;
   const config::KitCluster* const listed = request.kit->FindCluster(name);
@@ -112,15 +111,12 @@ absl::Status CheckNoNamesake(repository::Environment env, const config::Config& 
   };
   if (listed == nullptr || request.stores_of_kit || std::ranges::any_of(config.stores, has_backups))
     return absl::OkStatus();
+  std::vector<config::Store> earlier;
   for (const StoreLocation& where : listed->stores) {
     const auto store = ParseStore(env, WithAccess(where, request.stores.back().options));
-    if (!store.ok() || !has_backups(*store)) continue;
-    return Failure(kUnsafe,
-                   fmt::format("the kit has a cluster `{}` already, in {}. For another cluster, "
-                               "give another --name; for the same one, give that store too",
-                               name, where.location));
+    if (store.ok()) earlier.push_back(*store);
   }
-  return absl::OkStatus();
+  return CheckNoNamesake(env, "the kit", name, earlier, IfUnknown::kLost);
 }
 
 // With the keys of an earlier `init`, the keeper must stay with the kit that the operator has
@@ -156,7 +152,7 @@ absl::Status ContinueKit(repository::Environment env, config::Config* config,
   const config::Config all = WithAllStores(*config);
   RETURN_IF_ERROR(CheckRecords(env, all, *request));
   if (!request->kit.has_value()) return absl::OkStatus();
-  RETURN_IF_ERROR(CheckNoNamesake(env, all, *request));
+  RETURN_IF_ERROR(CheckNameOfInit(env, all, *request));
   config::Kit& kit = *request->kit;
   if (request->stores_of_kit) {
     config::Config followed = all;

@@ -13,6 +13,7 @@
 #include "ops/keeper_keys.h"
 #include "ops/kit.h"
 #include "ops/kit_source.h"
+#include "ops/namesake.h"
 #include "repository/store_contents.h"
 
 namespace ops {
@@ -112,9 +113,7 @@ absl::Status CheckStoreIsFree(const Context& context, const Addition& addition,
                            addition.is_new_kit ? "a new kit" : context.kit, name, where.location));
 }
 
-// The kit would take the backups of two clusters for those of one, or lose sight of the first.
-absl::Status CheckNameIsFree(const Context& context, const Addition& addition) {
-  const std::string& name = context.cluster.name;
+absl::Status CheckNameOfAddition(const Context& context, const Addition& addition) {
   const auto is_given = [&](const config::Store& store) {
     return std::ranges::count(addition.portable, config::PortableLocation(store)) > 0;
   };
@@ -122,18 +121,8 @@ absl::Status CheckNameIsFree(const Context& context, const Addition& addition) {
     return absl::OkStatus();
   ASSIGN_OR_RETURN(const Authority authority, Authority::Begin(context, addition.kit));
   if (!authority.is_new()) return absl::OkStatus();
-  for (const config::Store& store : addition.earlier) {
-    // A run that failed has left no backups. Only a bucket tells: a folder may be the nodes'.
-    if (store.type == config::Store::Type::kS3) {
-      const auto held = repository::ClustersIn(context.env, store);
-      if (held.ok() && std::ranges::count(*held, name) == 0) continue;
-    }
-    return Failure(kUnsafe,
-                   fmt::format("{} has a cluster `{}` already, in {}. For another cluster, give "
-                               "another --name; for the same one, give that store",
-                               context.kit, name, config::PortableLocation(store).location));
-  }
-  return absl::OkStatus();
+  return CheckNoNamesake(context.env, context.kit, context.cluster.name, addition.earlier,
+                         IfUnknown::kInUse);
 }
 
 absl::Status CheckAddition(repository::Environment env, const Addition& addition,
@@ -141,7 +130,7 @@ absl::Status CheckAddition(repository::Environment env, const Addition& addition
   const Context context = addition.opened.ContextOf(env, name, messages);
   for (const std::string& store : context.cluster.stores)
     RETURN_IF_ERROR(CheckStoreIsFree(context, addition, *context.config.FindStore(store)));
-  return CheckNameIsFree(context, addition);
+  return CheckNameOfAddition(context, addition);
 }
 
 }  // namespace
