@@ -54,7 +54,7 @@ def acknowledge_old_state_directory(keeper):
 
 
 def shift_clock(keeper, seconds):
-    (keeper.folder / "clock").write_bytes(struct.pack("q", seconds * 10**9))
+    (keeper.folder / "clock").write_bytes(struct.pack("q", int(seconds * 10**9)))
     keeper.env = {**os.environ, "LD_PRELOAD": SHIFTED_CLOCK, "ENGRAM_CLOCK_FILE": str(keeper.folder / "clock")}
 
 

@@ -2,10 +2,11 @@
 import contextlib
 import json
 import os
+import re
 import struct
 import time
 
-from rig import SHIFTED_CLOCK, UNREACHABLE, UNSAFE, Load, check_restored, last_change, rig, rng, wait_for
+from rig import SHIFTED_CLOCK, UNPROVEN, UNREACHABLE, UNSAFE, Load, check_restored, last_change, rig, rng, wait_for
 from scenarios import scenario
 from versitygw import Versitygw
 
@@ -122,7 +123,7 @@ def test_a_segment_that_spans_a_jump_ahead_hides_no_rpo(kind):
 
 
 @scenario()
-def test_a_time_that_was_shown_twice_has_an_honest_error_bar(kind):
+def test_a_time_that_was_shown_twice_offers_both_revisions(kind):
     with rig(kind, segment=0.2) as r:
         clock = Clock(r)
         r.keeper.start()
@@ -156,17 +157,16 @@ def test_a_time_that_was_shown_twice_has_an_honest_error_bar(kind):
         moments += [(random.uniform(set_at + 0.001, set_at + 0.3 * BACK), False) for _ in range(2)]
         for at, twice in moments:
             told = f"{moment(at)}, {at - set_at:.3f} s after it was set"
-            folder, report = r.keeper.restore(moment(at), f"at-{at}", "--no-bump")
-            assert report["shown_twice"] == twice, (told, report)
-            assert report["revision"] <= surely(at if twice else at + BACK), (told, report)
-            assert report["possibly"] >= possibly(at + BACK), (told, report)
+            point = moment(at)
             if twice:
-                assert report["possibly"] > report["revision"], (told, report)
+                refused = r.keeper.fails(UNPROVEN, "restore", "--to", point, "--data-dir", str(r.folder / "refused"))
+                point, second = re.findall(r"--to (\S+)", refused.err)
+                assert int(point.split("@")[0]) < int(second.split("@")[0]) <= surely(at + BACK), (told, refused)
+            folder, report = r.keeper.restore(point, f"at-{at}", "--no-bump")
+            assert not report["shown_twice"] and report["revision"] <= surely(at if twice else at + BACK), (told, report)
+            assert twice or report["possibly"] >= possibly(at + BACK), (told, report)
             if report["revision"] in load.records:
                 check_restored(r, load, report["revision"], folder)
-        at = seen - 0.1 * BACK
-        text = r.keeper.ok("restore", "--to", moment(at), "--data-dir", str(r.folder / "text"), "--no-bump").out
-        assert "error bar: up to rev " in text and "twice" in text, text
         for revision in [*random.sample(sorted(n for n in load.records if n < last), 2), last]:
             folder, report = r.keeper.restore(revision, f"revision-{revision}", "--no-bump")
             assert report["revision"] == report["possibly"] == revision and not report["shown_twice"], report

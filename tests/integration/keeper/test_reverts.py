@@ -379,3 +379,41 @@ def test_latest_neither_drops_nor_uses_unproven_revisions_unasked(new_rig, clean
     assert [(report["revision"], report["proven"]) for report in reports] == [(proven, True), (newest, False)]
     left = r.keeper.ok("restore", "--to", "proven", "-o", "json", "--data-dir", str(r.folder / "restored"))
     assert left.json["revision"] == proven and f"revisions {newest}–{newest} are left out" in left.err
+
+
+@pytest.mark.parametrize("further", [["/three"], pytest.param([], marks=pytest.mark.slow)], ids=["and more", "only those"])
+def test_a_time_is_refused_if_a_reverted_cluster_made_the_same_writes_again(new_rig, further):
+    r = new_rig("engram")
+    first, second = r.keeper, r.another_keeper("second")
+    share_store(first, second)
+    r.client.put("/common", "v")
+    save_copy(r, "image")
+
+    def idle(keeper):
+        since = time.time()
+        wait_for("an idle time", lambda: time.time() - keeper.metric("rpo_seconds") > since + 1)
+
+    def write(keeper, *more):
+        """Returns a time after the first write."""
+        keeper.start().stored()
+        idle(keeper)  # or else it only knows that the write came after its last run
+        keeper.archived(r.member.client().put("/one", "v"))
+        between = now()
+        for key in ("/two", *more):
+            keeper.archived(r.member.client().put(key, "v"))
+        idle(keeper)
+        keeper.stop()
+        return between
+
+    # The first keeper's backups reach the store only after the second has made its own.
+    second.ok("backup")
+    before = shutil.copytree(first.store(), r.folder / "before")
+    between = write(first)
+    hidden = first.store().rename(r.folder / "hidden")
+    before.rename(first.store())
+    put_back(r, "image")
+    write(second, *further)
+    shutil.copytree(hidden, first.store(), dirs_exist_ok=True)
+
+    refusal = second.fails(UNPROVEN, "export", "--at", between)
+    assert [set(state_in(second.plain(*command))) for command in offered(refusal)] == [{"/common"}, {"/common", "/one"}]

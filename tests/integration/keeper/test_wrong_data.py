@@ -1,31 +1,60 @@
 """Ordinary conditions under which a restore once had the wrong data."""
 import os
+import re
 import subprocess
+import tempfile
 import time
 from datetime import UTC, datetime
 
+import pytest
 import rig
 from engram_testing import BIN
 from test_backup_loss import shift_clock
 from test_checksums import SALVAGE, fill, flip_value
 
 
-def test_a_keeper_whose_clock_is_behind_does_not_put_a_mistake_into_an_earlier_time(member, new_keeper, store):
+def restore_at(keeper, point):
+    return keeper.run("restore", "--to", point, "--data-dir", tempfile.mkdtemp(dir=keeper.folder) + "/restored", "-o", "json")
+
+
+def offered(keeper, point):
+    """The revisions that the refusal of that point offers, each of which restores."""
+    refused = restore_at(keeper, point)
+    assert refused.code == rig.UNPROVEN, refused.out + refused.err
+    return [restore_at(keeper, choice).json["revision"] for choice in re.findall(r"--to (\S+)", refused.err)]
+
+
+def idle_moment(keeper):
+    """A time that has two idle seconds on each side."""
+    def idle():
+        since = time.time()
+        rig.wait_for("an idle time", lambda: time.time() - keeper.metric("rpo_seconds") > since + 2)
+    idle()
+    moment = datetime.now(UTC).isoformat()
+    idle()
+    return moment
+
+
+@pytest.mark.parametrize("shift", [-300, -0.5])
+def test_a_keeper_whose_clock_differs_does_not_put_a_mistake_into_an_earlier_time(member, new_keeper, store, shift):
     client = rig.Client(member.endpoint)
-    good = client.put("/a", "good")
-    right, behind = new_keeper([member]), new_keeper([member])
-    shift_clock(behind, -300)
-    for keeper in (right, behind):
+    client.put("/a", "first")
+    right, other = new_keeper([member]), new_keeper([member])
+    shift_clock(other, shift)
+    for keeper in (right, other):
         keeper.configure(stores=[store], sign=right.sign, recipients=right.recipients, identity=right.identity)
         keeper.start().stored()
-    before = datetime.now(UTC)
-    rig.wait_for("an idle time", lambda: time.time() - right.metric("rpo_seconds") > before.timestamp() + 2)
+    good = client.put("/a", "good")
+    before = idle_moment(right)
     mistake = client.delete("/a")
-    for keeper in (right, behind):
+    for keeper in (right, other):
         keeper.archived(mistake)
         keeper.stop()
-    restored = right.ok("restore", "--to", before.isoformat(), "--data-dir", f"{right.folder}/restored", "-o", "json")
-    assert restored.json["revision"] == good and "clocks differed" in restored.err
+    if abs(shift) > 1:
+        assert offered(right, before) == [good, mistake]
+    else:
+        restored = restore_at(right, before)
+        assert restored.json["revision"] == good and "clocks differed" not in restored.err, restored.err
 
 
 def test_a_salvage_that_drops_keys_is_an_alarm(member, keeper):

@@ -190,8 +190,6 @@ PastChecker::Answer PastChecker::Read(const catalog::Target& target,
     Trace("planned {} of {}, state {}, run {}", point.revision, point.timeline.Name(),
           point.expected.state % 1000, point.expected.last_run % 1000);
     answer.unwatched = is_told("last recorded before that time");
-    answer.doubts_clocks = (point.shown_twice && point.possibly > point.revision) ||
-                           is_told("clocks differed") || is_told("was set back");
     repository::Fetcher fetcher = backups_->NewFetcher();
     const restore::Materials materials = ops::PlanFor(context, *backups_, point).materials;
     const repository::Environment& env = host.env;
@@ -492,17 +490,12 @@ void PastChecker::AskTime(catalog::Time time) {
   }
   if (std::ranges::count(running, given, &Running::state) > 0) return;
 
-  if (!watched.empty()) {
-    if (!clock_in_doubt || !answer.doubts_clocks)
-      return Expect(answer, watched.front().state, question);
-    ++probes["allowed: an earlier state where clocks seem to differ"];
-    return;
-  }
+  if (!watched.empty()) return Expect(answer, watched.front().state, question);
   const bool in_error_bar = std::ranges::any_of(running, [&](const Running& one) {
     return given.first < one.state.first && one.state.first <= answer.possibly;
   });
   ++probes["unwatched times that give an earlier state"];
-  if (!answer.unwatched && !answer.doubts_clocks && !in_error_bar)
+  if (!answer.unwatched && !in_error_bar)
     Fail(15, fmt::format("{} gives the earlier revision {} without a word", question, given.first));
 }
 

@@ -57,9 +57,8 @@ class PastChecker {
   };
   struct Answer {
     absl::StatusOr<State> state;
-    int64_t possibly = 0;        // the end of its error bar
-    bool unwatched = false;      // it says when the state was last recorded
-    bool doubts_clocks = false;  // it says that they differed, or that one was set back
+    int64_t possibly = 0;                     // the end of its error bar
+    bool unwatched = false;                   // it says when the state was last recorded
     std::vector<catalog::GoodPoint> choices;  // of a refusal
   };
 

@@ -3,6 +3,7 @@
 
 #include <algorithm>
 #include <set>
+#include <tuple>
 #include <utility>
 
 #include "base/status.h"
@@ -201,13 +202,82 @@ bool Forks::IsDatedLater(const ExactPoint& seen, catalog::Time time) {
                            ? one.last < seen.revision && catalog::SeenOf(one.front()).from > time
                            : AbsentAt(one, seen.revision) > time;
     const bool before_digests = one.front().run == 0 && one.front().state == 0;
-    return later && (before_digests || &histories.EndOf(one) == &histories.EndOf(*seen.by));
+    if (!later) return false;
+    return before_digests || &histories.EndOf(one) == &histories.EndOf(*seen.by) ||
+           (seen.expected.state != 0 && reader_.At(one, seen.revision) == seen.expected.state);
   });
 }
 
 absl::StatusOr<ExactPoint> Forks::OfTime(catalog::Time time,
                                          const std::optional<catalog::Timeline>& named,
                                          const absl::StatusOr<catalog::RestorePoint>& planned) {
+  ASSIGN_OR_RETURN(const ExactPoint exact, LikeliestAt(time, named, planned));
+  if (const std::optional<ExactPoint> earlier = WatchedBelow(exact, time))
+    return ChooseByClock(*earlier, exact);
+  // Where one run has resolved the time, what looked like other clocks was another history.
+  if (exact.by != nullptr || !planned.ok()) return exact;
+  const std::optional<ExactPoint> later = SeenAbove(exact, time);
+  if (!later.has_value()) return exact;
+  const bool clocks_differ = planned->shown_twice || planned->clocks_differ_by > catalog::Time(0);
+  if (clocks_differ ||
+      (later->by->WasWatching(time) && IsDatedLater(*later, time + catalog::kClocksApart))) {
+    return ChooseByClock(exact, *later);
+  }
+  return exact;
+}
+
+// The state of a watcher that still lacked the revision of `exact` well after `time`.
+std::optional<ExactPoint> Forks::WatchedBelow(const ExactPoint& exact, catalog::Time time) {
+  const catalog::Time after = time + catalog::kClocksApart;
+  for (const Recording& one : RecordingsOf(exact.timeline)) {
+    if (&one == exact.by || !one.WasWatching(time) || !one.WasWatching(after)) continue;
+    const absl::StatusOr<ExactPoint> soon = SeenBy(one, after);
+    if (soon.ok() && soon->possibly < exact.revision) return SurelySeenBy(one, time);
+  }
+  return std::nullopt;
+}
+
+// The highest state above `exact` that any backup dates by `time`, or a watcher if there is one.
+std::optional<ExactPoint> Forks::SeenAbove(const ExactPoint& exact, catalog::Time time) {
+  const auto rank = [&](const ExactPoint& one) {
+    return std::tuple(one.by->WasWatching(time), one.expected.state != 0, one.revision);
+  };
+  std::optional<ExactPoint> above;
+  for (const Recording& one : RecordingsOf(exact.timeline)) {
+    if (one.last <= exact.revision || one.BeganAt() > time) continue;
+    // A host that once started in 1970 must not cast doubt on every time since.
+    if (one.EndedAt() + catalog::kWriterSkewMax < time) continue;
+    const ExactPoint seen = SurelySeenBy(one, time);
+    if (seen.revision > exact.revision && (!above || rank(*above) < rank(seen))) above = seen;
+  }
+  return above;
+}
+
+// As SeenBy. Of a segment that cannot be read, the catalog dates the first revision.
+ExactPoint Forks::SurelySeenBy(const Recording& recording, catalog::Time time) {
+  if (const absl::StatusOr<ExactPoint> seen = SeenBy(recording, time); seen.ok()) return *seen;
+  const catalog::Object& segment = ObjectAt(recording, time);
+  return {segment.timeline, segment.first_revision, {}, segment.last_revision,
+          &recording,       segment.first_seen};
+}
+
+// Equal digests do not settle it: two histories that made the same writes have them too.
+absl::Status Forks::ChooseByClock(const ExactPoint& earlier, const ExactPoint& later) {
+  std::string message =
+      "the backups disagree about that time: a clock was wrong, or a clone or a reverted cluster "
+      "made the same writes at other times; choose one:";
+  for (const auto& [which, one] : {std::pair("earlier", &earlier), std::pair("later", &later)}) {
+    message += fmt::format(
+        "\n  the {} state, revision {}:\n    {}", which, one->revision,
+        CommandFor(context_, {one->timeline, one->revision, one->seen.to, one->expected.state}));
+  }
+  return Failure(kUnproven, message);
+}
+
+// Where clocks differ, the earliest revision that fits.
+absl::StatusOr<ExactPoint> Forks::LikeliestAt(
+    catalog::Time time, const std::optional<catalog::Timeline>& named,
+    const absl::StatusOr<catalog::RestorePoint>& planned) {
   const std::vector<catalog::Timeline> timelines = catalog::TimelinesOf(inventory_);
   if (!planned.ok() && (timelines.empty() || time > context_.env.clock.Wall()))
     return planned.status();
@@ -323,12 +393,6 @@ absl::StatusOr<ExactPoint> Forks::OfTime(catalog::Time time,
         if (soon.possibly < watchers->revision) return Choose(kCloneOrClock, {*watchers, then});
       }
       exact.possibly = std::max(exact.possibly, watchers->revision);
-      if (!planned->shown_twice && planned->clocks_differ_by == catalog::Time(0) &&
-          IsDatedLater(*watchers, time + catalog::kClocksApart)) {
-        context_.messages.Warn(
-            "the keepers' clocks differed at that time, so the earliest revision that fits is "
-            "used");
-      }
     }
     if (ExitOf(watchers.status()) == kUnproven) return watchers;
     watchers_unread = watchers.status();

@@ -53,7 +53,7 @@ class Forks {
   absl::StatusOr<ExactPoint> OfRevision(const catalog::RestorePoint& point, bool timeline_named,
                                         uint64_t chosen);
   // The state at `time`. `planned` is the result of going by revision numbers, and is kept unless
-  // histories differ.
+  // histories differ. Also fails where clocks that differ by over kClocksApart give two revisions.
   absl::StatusOr<ExactPoint> OfTime(catalog::Time time,
                                     const std::optional<catalog::Timeline>& named,
                                     const absl::StatusOr<catalog::RestorePoint>& planned);
@@ -92,6 +92,13 @@ class Forks {
     return HolderOf(timeline, state) != nullptr;
   }
   bool Precedes(const ExactPoint& one, const ExactPoint& ahead, catalog::Time time);
+  absl::StatusOr<ExactPoint> LikeliestAt(catalog::Time time,
+                                         const std::optional<catalog::Timeline>& named,
+                                         const absl::StatusOr<catalog::RestorePoint>& planned);
+  std::optional<ExactPoint> WatchedBelow(const ExactPoint& exact, catalog::Time time);
+  std::optional<ExactPoint> SeenAbove(const ExactPoint& exact, catalog::Time time);
+  ExactPoint SurelySeenBy(const Recording& recording, catalog::Time time);
+  absl::Status ChooseByClock(const ExactPoint& earlier, const ExactPoint& later);
   bool IsDatedLater(const ExactPoint& seen, catalog::Time time);
   absl::Status Offering(const absl::Status& refusal, const std::vector<const Recording*>& watchers,
                         catalog::Time time);

@@ -276,11 +276,10 @@ absl::StatusOr<catalog::RestorePoint> PointOfTime(
     point.seen = exact.seen;
   }
   if (point.clocks_differ_by > catalog::Time(0)) {
-    context.messages.Warn(
-        fmt::format("the keepers' clocks differed by {} or more at that time, so the earliest "
-                    "revision that fits is used: `changes` shows the revisions, and --to takes one",
-                    text::SpanText(point.clocks_differ_by)));
-  } else if (!is_now && !forks.WasWatched(exact, time)) {
+    context.messages.Warn(fmt::format("the keepers' clocks differed by {} or more around that time",
+                                      text::SpanText(point.clocks_differ_by)));
+  }
+  if (!is_now && !forks.WasWatched(exact, time)) {
     context.messages.Note(fmt::format(
         "this is the state that was last recorded before that time, at {}; writes that a revert "
         "has undone since would have left no trace",
