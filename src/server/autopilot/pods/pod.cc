@@ -14,7 +14,7 @@
 namespace pods {
 namespace {
 
-// Between two calls to the API server. A follower that has a leader makes none.
+// Between two calls to the API server. A voter that follows a leader makes none.
 constexpr base::Duration kLookInterval = std::chrono::seconds(2);
 constexpr base::Duration kBusyLookInterval = std::chrono::milliseconds(500);
 
@@ -55,7 +55,10 @@ void Pod::Publish(const PodState& state) {
   state_ = state;
 }
 
-void Pod::OnClosed() { Publish({.holding = Holding::kFiles}); }
+void Pod::OnClosed() {
+  Publish({.holding = Holding::kFiles});
+  watch_log_.OnProgress();
+}
 
 bool Pod::MayStop() const {
   const base::MutexLock lock(mutex_);
@@ -127,9 +130,16 @@ absl::Status Pod::Admit(member::Member& member, absl::FunctionRef<absl::Status()
 absl::Status Pod::Watch(member::Member& member) {
   MemberFacts facts = FactsOf(member);
   Publish(facts.own);
+  // It has applied that before this start, and no peer may be left to tell it.
+  if (!member.ready() && facts.view->removed.contains(member.id())) {
+    return member::WithFault(member::Fault::kRemoved,
+                             absl::NotFoundError("its data is that of a member that was removed"));
+  }
   const bool is_stopping = is_stopping_;
   const bool leads = facts.leader == member.id();
-  if (facts.leader != 0 && !leads && !is_stopping) {
+  const bool votes =
+      !member.is_learner() && std::ranges::count(facts.view->Voters(), member.id()) > 0;
+  if (facts.leader != 0 && votes && !leads && !is_stopping) {
     watch_log_.OnProgress();
     return absl::OkStatus();
   }
@@ -148,6 +158,11 @@ absl::Status Pod::Watch(member::Member& member) {
     return absl::OkStatus();
   }
   facts.own.is_stopping = is_stopping;
+  // Only a voter gives up a leader that has gone.
+  const auto has_quorum = [](const auto& peer) {
+    return peer.second.ok() && peer.second->has_quorum;
+  };
+  if (!votes && !leads && std::ranges::none_of(around.peers, has_quorum)) facts.leader = 0;
   facts.around = std::move(around);
 
   absl::Status taken = Take(DecideRun(names(), facts), member, facts.around);
