@@ -145,6 +145,7 @@ part_simulation() {
   simulate keeper-simulation-reverts 10000 keeper_sim --reverts
   simulate simulation 20000 engram_sim
   simulate simulation-autopilot 20000 engram_sim --autopilot
+  simulate simulation-pods 5000 engram_sim --pods
 }
 
 part_analysis() {

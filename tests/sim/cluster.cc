@@ -59,10 +59,14 @@ void Cluster::DrawAutopilots() {
 
 Machine& Cluster::AddMachine() {
   const size_t number = machines_.size();
-  machines_.push_back(std::make_unique<Machine>(*this, number, /*joins=*/number >= founders_));
+  Add(std::make_unique<Machine>(*this, number, /*joins=*/number >= founders_));
   machines_.back()->has_autopilot = draws_autopilots_ && !world_.OneIn(4);
-  world_.Add(*machines_.back());
   return *machines_.back();
+}
+
+void Cluster::Add(std::unique_ptr<Machine> machine) {
+  world_.Add(*machine);
+  machines_.push_back(std::move(machine));
 }
 
 member::MemberOptions Cluster::OptionsFor(const Machine& machine) const {

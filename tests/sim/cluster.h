@@ -29,6 +29,7 @@ class Cluster {
   void DrawAutopilots();
   // A machine for a member that is about to be added.
   Machine& AddMachine();
+  void Add(std::unique_ptr<Machine> machine);
   // What all members are started with.
   member::MemberOptions& options() { return options_; }
   member::MemberOptions OptionsFor(const Machine& machine) const;

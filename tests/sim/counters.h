@@ -93,7 +93,25 @@ namespace sim {
   X(kDelayedWrites, "writes delayed by autopilot") \
   X(kEarlyCompactions, "early compactions") \
   X(kOvertakenWatchers, "slow watchers overtaken by one") \
-  X(kOwnDefragmentations, "defragmentations by autopilot")
+  X(kOwnDefragmentations, "defragmentations by autopilot") \
+  X(kPodWrites, "writes that a pod acknowledged") \
+  X(kFoundings, "step: found") \
+  X(kRestores, "step: restore") \
+  X(kJoins, "step: join") \
+  X(kRemovals, "step: remove a member beyond the replicas") \
+  X(kHandOvers, "step: hand over") \
+  X(kSurvivors, "step: go on as the survivor") \
+  X(kRetirements, "step: retire") \
+  X(kScalings, "changes of the replicas") \
+  X(kRollingRestarts, "rolling restarts") \
+  X(kGracePeriodsUsed, "pods that stayed for their whole grace period") \
+  X(kLostVolumes, "lost volumes and deleted claims") \
+  X(kDeletedNamespaces, "deleted namespaces") \
+  X(kUnreportedWrites, "writes of the record that failed and took effect") \
+  X(kStaleNames, "responses from the wrong pod") \
+  X(kUnaskedSurvivors, "survivors that a person named unasked") \
+  X(kAdvisedSteps, "steps that a person took as a pod's log said") \
+  X(kUnaidedRecoveries, "runs with faults that needed no person")
 // clang-format on
 
 enum class Count : uint8_t {
@@ -104,6 +122,9 @@ enum class Count : uint8_t {
 
 // This one and those after it count only with --autopilot.
 inline constexpr Count kFirstAutopilotCount = Count::kSelfReplacements;
+
+// The same for --pods.
+inline constexpr Count kFirstPodCount = Count::kPodWrites;
 
 inline constexpr std::array kCountNames = {
 #define ENGRAM_SIM_NAME(name, text) std::string_view(text),

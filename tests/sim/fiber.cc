@@ -5,9 +5,17 @@
 #include "base/check.h"
 
 namespace sim {
+namespace {
+
+thread_local Fiber* current_fiber = nullptr;
+
+}  // namespace
+
+Fiber& Fiber::Current() { return *current_fiber; }
 
 Fiber::Fiber(World& world, std::function<void()> body)
     : world_(world), thread_([this, run = std::move(body)] {
+        current_fiber = this;
         AwaitTurn(/*of_body=*/true);
         if (!cancelled_) run();
         done_ = true;

@@ -25,6 +25,8 @@ class Fiber {
   bool done() const { return done_; }
   bool cancelled() const { return cancelled_; }
 
+  // For `body`: its fiber.
+  static Fiber& Current();
   // For `body`: lets the world run until `holds`. False after `timeout`, or if cancelled.
   bool Await(const std::function<bool()>& holds, Duration timeout);
 

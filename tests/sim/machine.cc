@@ -5,6 +5,7 @@
 
 #include "base/status.h"
 #include "member/lost_log.h"
+#include "sim/clients.h"
 #include "sim/cluster.h"
 #include "sim/verify.h"
 #include "support/db_edits.h"
@@ -12,12 +13,18 @@
 namespace sim {
 
 Machine::Machine(Cluster& cluster, size_t number, bool joins)
+    : Machine(cluster, number, fmt::format("m{}", number),
+              fmt::format("http://127.0.0.1:{}", 2000 + number),
+              fmt::format("http://127.0.0.1:{}", 3000 + number), joins) {}
+
+Machine::Machine(Cluster& cluster, size_t number, std::string name, std::string url,
+                 std::string client_url, bool joins)
     : cluster_(cluster),
       world_(cluster.world()),
       number_(number),
-      name_(fmt::format("m{}", number)),
-      url_(fmt::format("http://127.0.0.1:{}", 2000 + number)),
-      client_url_(fmt::format("http://127.0.0.1:{}", 3000 + number)),
+      name_(std::move(name)),
+      url_(std::move(url)),
+      client_url_(std::move(client_url)),
       joins_(joins),
       clock_(world_) {}
 
@@ -38,6 +45,8 @@ void Machine::Run() {
   }
   CheckProcess();
 }
+
+bool Machine::ServesClients() const { return Clients::Serves(*this); }
 
 void Machine::CheckProcess() {
   if (process() == nullptr || counts_as_failed_) return;

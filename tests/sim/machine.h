@@ -23,10 +23,11 @@ class Cluster;
 
 using DiskImage = std::map<std::string, std::string>;  // path -> contents
 
-class Machine final : public Actor {
+class Machine : public Actor {
  public:
   // One that `joins` starts only once it was added to the cluster.
   Machine(Cluster& cluster, size_t number, bool joins);
+  virtual ~Machine() = default;
   Machine(const Machine&) = delete;
   Machine& operator=(const Machine&) = delete;
 
@@ -38,7 +39,7 @@ class Machine final : public Actor {
   void Crash(bool power_cut);
   void Stop();
   // For good, without any check.
-  void Shutdown() { process_.reset(); }
+  virtual void Shutdown() { process_.reset(); }
   // The n-th change of the disk from now on fails; all later ones too, unless `once`. If that ends
   // the process, or at once if not `once`, the power goes with `power_cut`.
   void FailDiskAt(uint64_t n, bool once, bool power_cut);
@@ -71,7 +72,7 @@ class Machine final : public Actor {
   // until its check at start accepts the db, and it is retired if that refuses.
   void ChangeValue(const std::string& value, bool fails_checksum = false);
   void OnDbAccepted();
-  void OnDbRefused(std::string_view witness);
+  virtual void OnDbRefused(std::string_view witness);
   bool may_be_wrong() const { return counts_as_failed_ || db_changed_; }
   int64_t quota_bytes = 0;  // from its next start on
   bool rejoins = false;     // a founder that is started with `existing`
@@ -90,6 +91,11 @@ class Machine final : public Actor {
   // Compares the member with the model at its index; `thorough`: history and records too.
   void Verify(bool thorough);
   void VerifyDbFile();
+
+  // A pod has a checker of its own, in place of the oracle and the rules.
+  virtual bool is_pod() const { return false; }
+  bool is_heard_by_oracle() const { return !counts_as_failed_ && !is_pod(); }
+  virtual bool ServesClients() const;
 
   // The living process, or null.
   Process* process() const {
@@ -121,6 +127,16 @@ class Machine final : public Actor {
   int64_t watch_revision = 2;
   Duration watch_pauses_until{};
 
+ protected:
+  Machine(Cluster& cluster, size_t number, std::string name, std::string url,
+          std::string client_url, bool joins);
+
+  Cluster& cluster_;
+  World& world_;
+  raft::NodeId id_ = raft::kNoNode;
+  uint64_t run_ = 0;
+  Duration started_{};
+
  private:
   bool MustEnd() const;
   void End();
@@ -133,8 +149,6 @@ class Machine final : public Actor {
   void OnStartFailed(const absl::Status& error, bool first_start);
   void CheckProcess();
 
-  Cluster& cluster_;
-  World& world_;
   const size_t number_;
   const std::string name_;
   const std::string url_;
@@ -143,10 +157,7 @@ class Machine final : public Actor {
   test_support::MemoryFiles disk_;
   MachineClock clock_;
   Replay replay_;
-  raft::NodeId id_ = raft::kNoNode;
-  uint64_t run_ = 0;
   Duration start_at_{};
-  Duration started_{};
   raft::Index stopped_at_ = 0;  // what the db held at the last orderly stop
 
   bool lost_data_ = false;
@@ -164,7 +175,9 @@ class Machine final : public Actor {
   bool full_ = false;
   bool was_faulty_ = false;
   bool failure_reached_ = false;
-  std::unique_ptr<Process> process_;
+
+ protected:
+  std::unique_ptr<Process> process_;  // it ends before the disk
 };
 
 }  // namespace sim

@@ -11,6 +11,7 @@
 #include <string_view>
 
 #include "base/log.h"
+#include "sim/pods/scenario.h"
 #include "sim/runner.h"
 #include "sim/scenario.h"
 
@@ -19,10 +20,11 @@ namespace {
 
 constexpr char kUsage[] =
     "usage: engram_sim [--seeds N | --all] [--seed S] [--jobs N] [--twice N] [--verbose]\n"
-    "       engram_sim --autopilot, with the same options\n"
+    "       engram_sim --autopilot or --pods, with the same options\n"
     "       engram_sim --every-operation [--seeds N] [--seed S] [--jobs N]\n"
     "       engram_sim --break no-fsync|meta-first|index-early|resend|db-ahead, likewise\n"
     "       engram_sim --break wrong-id|deletes-files|blind|own-key|silent|no-journal, likewise\n"
+    "       engram_sim --break no-record|silent-is-empty|no-password, likewise\n"
     "The first seed is --seed, else ENGRAM_TEST_SEED, else 1.\n";
 
 // Seeds enough for each rare event to be met many times over.
@@ -37,8 +39,10 @@ struct Arguments {
   bool every_operation = false;
   bool verbose = false;
   bool autopilot = false;
+  bool pods = false;
   Breakage breakage = Breakage::kNone;
-  std::string_view rule;  // of autopilot, whose checker must be the one that finds the breakage
+  std::string_view
+      rule;  // of autopilot or pods, whose checker must be the one that finds the breakage
 };
 
 struct PlantedBug {
@@ -46,13 +50,20 @@ struct PlantedBug {
   Breakage breakage;
   std::string_view rule;
 };
-constexpr PlantedBug kPlantedBugs[] = {
-    {"no-fsync", Breakage::kNoFsync, ""},       {"meta-first", Breakage::kMetaFirst, ""},
-    {"index-early", Breakage::kIndexEarly, ""}, {"resend", Breakage::kResend, ""},
-    {"wrong-id", Breakage::kWrongId, "A1:"},    {"deletes-files", Breakage::kDeletesFiles, "A1:"},
-    {"blind", Breakage::kBlind, "A1:"},         {"own-key", Breakage::kOwnKey, "A2:"},
-    {"silent", Breakage::kSilent, "A3:"},       {"no-journal", Breakage::kNoJournal, "A4:"},
-    {"db-ahead", Breakage::kDbAhead, ""}};
+constexpr PlantedBug kPlantedBugs[] = {{"no-fsync", Breakage::kNoFsync, ""},
+                                       {"meta-first", Breakage::kMetaFirst, ""},
+                                       {"index-early", Breakage::kIndexEarly, ""},
+                                       {"resend", Breakage::kResend, ""},
+                                       {"wrong-id", Breakage::kWrongId, "A1:"},
+                                       {"deletes-files", Breakage::kDeletesFiles, "A1:"},
+                                       {"blind", Breakage::kBlind, "A1:"},
+                                       {"own-key", Breakage::kOwnKey, "A2:"},
+                                       {"silent", Breakage::kSilent, "A3:"},
+                                       {"no-journal", Breakage::kNoJournal, "A4:"},
+                                       {"db-ahead", Breakage::kDbAhead, ""},
+                                       {"no-record", Breakage::kNoRecord, "P2:"},
+                                       {"silent-is-empty", Breakage::kSilentIsEmpty, "P1:"},
+                                       {"no-password", Breakage::kNoPassword, "P3:"}};
 
 std::optional<Arguments> Parse(int argc, char** argv) {
   Arguments args;
@@ -66,6 +77,8 @@ std::optional<Arguments> Parse(int argc, char** argv) {
       args.every_operation = true;
     } else if (name == "--autopilot") {
       args.autopilot = true;
+    } else if (name == "--pods") {
+      args.pods = true;
     } else if (name == "--verbose") {
       args.verbose = true;
     } else if (i + 1 == argc) {
@@ -76,7 +89,8 @@ std::optional<Arguments> Parse(int argc, char** argv) {
       if (bug == std::end(kPlantedBugs)) return std::nullopt;
       args.breakage = bug->breakage;
       args.rule = bug->rule;
-      args.autopilot |= !bug->rule.empty();
+      args.autopilot |= bug->rule.starts_with('A');
+      args.pods |= bug->rule.starts_with('P');
     } else {
       const uint64_t number = std::strtoull(argv[++i], nullptr, 10);
       if (name == "--seeds") {
@@ -95,19 +109,23 @@ std::optional<Arguments> Parse(int argc, char** argv) {
   return args;
 }
 
+Outcome RunOnce(uint64_t seed, const Arguments& args) {
+  if (args.pods) return RunPods(seed, args.breakage, args.verbose);
+  Scenario scenario(seed, FoundersOf(seed), args.breakage, args.verbose);
+  scenario.Run(args.autopilot);
+  World& world = scenario.world();
+  return {.counters = world.counters(), .digest = world.digest(), .text = world.failure()};
+}
+
 Outcome RunSeed(uint64_t seed, const Arguments& args) {
   Outcome outcome;
   const int runs = args.twice > 0 && seed % args.twice == 0 ? 2 : 1;
   for (int run = 0; run < runs && outcome.text.empty(); ++run) {
-    Scenario scenario(seed, FoundersOf(seed), args.breakage, args.verbose);
-    scenario.Run(args.autopilot);
-    World& world = scenario.world();
-    outcome.text = world.failure();
-    if (run == 1 && world.digest() != outcome.digest)
+    const uint64_t first = outcome.digest;
+    outcome = RunOnce(seed, args);
+    if (run == 1 && outcome.digest != first)
       outcome.text = fmt::format("the second run ended on {:016x}, the first on {:016x}",
-                                 world.digest(), outcome.digest);
-    outcome.counters = world.counters();
-    outcome.digest = world.digest();
+                                 outcome.digest, first);
   }
   return outcome;
 }
@@ -142,10 +160,13 @@ Outcome RunEveryOperation(uint64_t seed, const Arguments& args) {
 }
 
 // Returns whether none is zero that this kind of run is meant to meet.
-bool PrintCounters(const Counters& counters, bool autopilot) {
+bool PrintCounters(const Counters& counters, const Arguments& args) {
   bool all_met = true;
   for (size_t i = 0; i < kCountNames.size(); ++i) {
-    const bool wanted = (i >= static_cast<size_t>(kFirstAutopilotCount)) == autopilot;
+    const auto count = static_cast<Count>(i);
+    const bool wanted = count >= kFirstPodCount
+                            ? args.pods
+                            : !args.pods && (count >= kFirstAutopilotCount) == args.autopilot;
     if (!wanted && counters.values[i] == 0) continue;
     fmt::print("{:>10}  {}\n", counters.values[i], kCountNames[i]);
     all_met = all_met && counters.values[i] > 0;
@@ -163,7 +184,7 @@ int ProveBroken(const Arguments& args) {
         caught = outcome.text.find(args.rule) != std::string::npos;
         fmt::print("caught by seed {}, the {}. of this run: {}\n", seed, seed - args.seed + 1,
                    outcome.text);
-        return false;
+        return args.pods && !caught;  // these break several rules
       });
   if (!caught) fmt::print("NOT CAUGHT in {} seeds\n", args.seeds);
   return caught ? 0 : 1;
@@ -185,6 +206,7 @@ int RunAll(const Arguments& args) {
         if (outcome.text.empty()) return true;
         fmt::print("FAILED seed {}: {}\n  again: engram_sim {}--seed {}\n", seed, outcome.text,
                    args.every_operation ? "--every-operation "
+                   : args.pods          ? "--pods "
                    : args.autopilot     ? "--autopilot "
                                         : "",
                    seed);
@@ -192,7 +214,7 @@ int RunAll(const Arguments& args) {
       });
   uint64_t digest = 0;
   for (const auto& [seed, of_seed] : digests) digest = digest * 31 + of_seed;
-  const bool all_met = PrintCounters(total, args.autopilot);
+  const bool all_met = PrintCounters(total, args);
   fmt::print("{} seeds from {}, digest {:016x}, {} failures\n", digests.size(), args.seed, digest,
              failures);
   if (failures > 0) return 1;

@@ -19,9 +19,12 @@ Network::Link& Network::link(const Machine& from, const Machine& to) {
   return links_[{from.number(), to.number()}];
 }
 
+bool Network::Linked(const Machine& from, const Machine& to) {
+  return world_.now() >= link(from, to).cut_until && world_.now() >= link(to, from).cut_until;
+}
+
 bool Network::Connected(const Machine& from, const Machine& to) {
-  return to.process() != nullptr && world_.now() >= link(from, to).cut_until &&
-         world_.now() >= link(to, from).cut_until;
+  return to.process() != nullptr && Linked(from, to);
 }
 
 bool Network::Responds(const Machine& from, const Machine& to) {

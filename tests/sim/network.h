@@ -30,7 +30,9 @@ class Network {
   // The blocking form, for a start. It takes no time.
   absl::StatusOr<peer::Answer> Ask(Machine& from, const std::string& url,
                                    const peer::Question& request);
-  // Whether `to` runs, and messages get through both ways.
+  // Whether messages get through both ways.
+  bool Linked(const Machine& from, const Machine& to);
+  // The same, and `to` runs.
   bool Connected(const Machine& from, const Machine& to);
   // The same, and it is not paused.
   bool Responds(const Machine& from, const Machine& to);

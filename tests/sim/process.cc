@@ -38,7 +38,7 @@ void Process::Prepare(member::MemberOptions options) {
   options.confirms_db_copies = options.checks_db_at_start;
   options.checks_db_at_start = options.checks_db_at_start && machine_.run() > 1;
   options_ = std::move(options);
-  if (machine_.has_autopilot)
+  if (machine_.has_autopilot && !machine_.is_pod())
     autopilot_ = std::make_unique<Autopilot>(cluster_, machine_, options_);
 }
 
@@ -184,7 +184,7 @@ void Process::OnSoftState(uint64_t leader, raft::Role role, uint64_t term) {
   ++role_changes_;
   world_.Trace("{}: role {}, leader {:x}, term {}", machine_.name(), static_cast<int>(role), leader,
                term);
-  if (leader != raft::kNoNode && !machine_.counts_as_failed())
+  if (leader != raft::kNoNode && machine_.is_heard_by_oracle())
     cluster_.oracle().OnLeader(term, leader);
 }
 
@@ -212,7 +212,7 @@ void Process::OnCommit(const Commit&) {
 }
 
 void Process::OnCommitted(std::span<const raft::Entry> entries) {
-  if (killed_ || machine_.counts_as_failed()) return;
+  if (killed_ || !machine_.is_heard_by_oracle()) return;
   cluster_.oracle().OnCommitted(machine_.name(), entries);
   for (const raft::Entry& entry : entries) {
     if (entry.type != raft::EntryType::kNormal && runtime_.apply().busy())

@@ -38,6 +38,7 @@ class Process final : public member::MemberObserver, public peer::Transport {
 
   // With autopilot, Run() until that has prepared.
   void Prepare(member::MemberOptions options);
+  member::MemberOptions& options() { return options_; }  // of that start
   absl::Status Start();
   // An orderly end.
   absl::Status Stop();

@@ -28,7 +28,7 @@ enum class Breakage {
   kResend,
   // The db commits whatever is applied, synced or not. Injected by the process.
   kDbAhead,
-  // The rest are autopilot's. A member removes the id of the peer that it calls.
+  // These are autopilot's. A member removes the id of the peer that it calls.
   kWrongId,
   // Old files are deleted instead of moved aside.
   kDeletesFiles,
@@ -40,6 +40,12 @@ enum class Breakage {
   kSilent,
   // The journal goes with a damaged WAL.
   kNoJournal,
+  // The rest are in a pod's surroundings. The record is never stored.
+  kNoRecord,
+  // A silent pod is reported as empty.
+  kSilentIsEmpty,
+  // The root password is ignored.
+  kNoPassword,
 };
 
 class SimFiles final : public base::Files {

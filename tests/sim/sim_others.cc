@@ -5,7 +5,6 @@
 
 #include "base/status.h"
 #include "replace/remote.h"
-#include "sim/clients.h"
 #include "sim/cluster.h"
 
 namespace sim {
@@ -56,7 +55,7 @@ Machine* SimOthers::ServerAt(const std::string& url) const {
   for (const auto& other : cluster_.machines()) {
     if (other->client_url() != url || !cluster_.network().Responds(machine_, *other)) continue;
     member::Member& member = other->process()->member();
-    if (Clients::Serves(*other) && member.ready() && member.trust().verified()) return other.get();
+    if (other->ServesClients() && member.ready() && member.trust().verified()) return other.get();
   }
   return nullptr;
 }
@@ -105,7 +104,7 @@ absl::Status SimOthers::Remove(const std::string& url, uint64_t id) {
   absl::Status status =
       Call(url, kChangeCallTimeout, [&](member::Member& server, const Done& done) {
         if (cluster_.breakage() == Breakage::kWrongId) id = server.id();
-        cluster_.rules().OnRemoval(machine_, id);
+        if (!machine_.is_pod()) cluster_.rules().OnRemoval(machine_, id);
         server.RemoveMember(id, ProposalFor(done));
       });
   if (status.ok()) cluster_.rules().OnChanged(machine_, id);
@@ -116,7 +115,7 @@ absl::StatusOr<uint64_t> SimOthers::AddLearner(const std::string& url,
                                                const std::vector<std::string>& peer_urls) {
   uint64_t id = 0;
   RETURN_IF_ERROR(Call(url, kChangeCallTimeout, [&](member::Member& server, const Done& done) {
-    cluster_.rules().OnAddition(machine_);
+    if (!machine_.is_pod()) cluster_.rules().OnAddition(machine_);
     id = server.AddMember(peer_urls, /*learner=*/true, ProposalFor(done));
   }));
   cluster_.rules().OnChanged(machine_, id);
@@ -125,7 +124,7 @@ absl::StatusOr<uint64_t> SimOthers::AddLearner(const std::string& url,
 
 absl::Status SimOthers::Promote(const std::string& url, uint64_t id) {
   return Call(url, kChangeCallTimeout, [&](member::Member& server, const Done& done) {
-    cluster_.rules().OnPromotion(machine_, id);
+    if (!machine_.is_pod()) cluster_.rules().OnPromotion(machine_, id);
     server.PromoteMember(id, ProposalFor(done));
   });
 }
