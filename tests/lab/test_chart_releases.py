@@ -21,6 +21,7 @@ _, SNAPSHOT_VALUES, BITNAMI_VALUES = map(yaml.safe_load, blocks("docs/helm.md", 
 START_INSTALL, START_UPGRADE = (command.replace(" --wait", "") for command in (INSTALL, UPGRADE))
 SECURITY = pytest.mark.parametrize("security", [{}, {"password": True}, {"tls": True}, {"password": True, "tls": True}],
                                    ids=["open", "password", "tls", "both"])
+SEGMENT_SECONDS = 10  # of the policy `production`
 USER = {"name": "shop", "password": "the shop's password"}
 
 
@@ -82,6 +83,11 @@ def assert_has_user(release):
     if release.witness.password:
         release.wait("the user to log in", lambda: isinstance(release.witness.post("auth/authenticate", USER), dict))
         assert release.witness.refusals
+
+
+def assert_loss_within_rpo(release):
+    times = [release.witness.times[key] for key in release.lost]
+    assert max(times, default=0) - min(times, default=0) <= SEGMENT_SECONDS
 
 
 def await_backup(release):
@@ -177,6 +183,7 @@ def test_a_survivor_and_then_a_deleted_namespace(new_release, security):
         release.create_namespace()
         make_secrets(release)
         release.sh(KEEPER_SECRET_AGAIN + INSTALL)
+    assert_loss_within_rpo(release)
     assert_has_user(release)
     await_backup(release)
     kit = release.path("recovery-kit").read_text()

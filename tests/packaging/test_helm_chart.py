@@ -79,7 +79,9 @@ def test_no_flag_of_the_chart_can_be_overridden(chart):
 
 
 def test_the_member_has_what_the_keeper_has_and_does_not_depend_on_its_readiness(chart):
-    member, keeper = pod_of(chart, EVERYTHING)["containers"]
+    pod = pod_of(chart, EVERYTHING)
+    (member,), (keeper,) = pod["containers"], pod["initContainers"]
+    assert keeper["restartPolicy"] == "Always", "the keeper must outlast the member's last write"
     assert all(member[key] == keeper[key] for key in ("image", "env", "volumeMounts", "securityContext"))
     assert member["securityContext"]["readOnlyRootFilesystem"] and not {"readinessProbe", "startupProbe"} & set(keeper)
 

@@ -57,6 +57,23 @@ spec:
         - name: {{ quote . }}
         {{- end }}
       {{- end }}
+      {{- if .Values.backups.secret }}
+      # A sidecar is stopped after the member, which may serve for most of the grace period.
+      initContainers:
+        # No readiness probe: a store that is down must not take the member out of its Service.
+        - name: keeper
+          restartPolicy: Always
+          command: [engram-keeper, run]
+          ports:
+            - {name: keeper, containerPort: 9380}
+          livenessProbe:
+            httpGet: {path: /healthz, port: keeper}
+            periodSeconds: 30
+            timeoutSeconds: 15
+            failureThreshold: 10
+          resources: {{ toJson .Values.backups.resources }}
+          {{- include "engram.container" . | nindent 10 }}
+      {{- end }}
       containers:
         - name: engram
           command: [engram]
@@ -116,20 +133,6 @@ spec:
             failureThreshold: 3
           resources: {{ .Values.resources | default dict | toJson }}
           {{- include "engram.container" . | nindent 10 }}
-        {{- if .Values.backups.secret }}
-        # No readiness probe: a store that is down must not take the member out of its Service.
-        - name: keeper
-          command: [engram-keeper, run]
-          ports:
-            - {name: keeper, containerPort: 9380}
-          livenessProbe:
-            httpGet: {path: /healthz, port: keeper}
-            periodSeconds: 30
-            timeoutSeconds: 15
-            failureThreshold: 10
-          resources: {{ toJson .Values.backups.resources }}
-          {{- include "engram.container" . | nindent 10 }}
-        {{- end }}
       volumes:
         - {name: engram-tmp, emptyDir: {}}
         # The mode 288 is 0440.

@@ -31,6 +31,7 @@ class Witness:
     def __init__(self, network, addresses, password=None, tls=None, anonymous_tls=None):
         self.network, self.addresses, self.password, self.tls, self.anonymous_tls = network, addresses, password, tls, anonymous_tls
         self.acknowledged, self.faults, self.cluster_ids = [], [], []
+        self.times = {}  # at which each key was acknowledged
         self.safe = None  # during a restore: how many of the acknowledged keys it must bring back
         self.service, self.token, self.refusals = None, None, 0
         self.lock, self.stopping, self.thread = threading.Lock(), threading.Event(), ThreadPoolExecutor(1)
@@ -86,6 +87,7 @@ class Witness:
                 if (count := int(response["responses"][0]["response_range"].get("count", 0))) < self.required():
                     self.faults.append(f"{key} was written to a store with {count} keys, after {self.required()} were acknowledged")
                 self.acknowledged.append(key)
+                self.times[key] = time.monotonic()
 
     def question(self, pod):
         """A member may be behind, but not empty, nor of another cluster, nor open to all."""
