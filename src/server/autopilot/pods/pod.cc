@@ -17,6 +17,7 @@ namespace {
 // Between two calls to the API server. A voter that follows a leader makes none.
 constexpr base::Duration kLookInterval = std::chrono::seconds(2);
 constexpr base::Duration kBusyLookInterval = std::chrono::milliseconds(500);
+constexpr base::Duration kLeftOutTimeMax = std::chrono::seconds(15);
 
 // It exists once the record has had this member, which may then start without the API server.
 std::string AdmissionPath(const member::MemberOptions& options) {
@@ -58,6 +59,7 @@ void Pod::Publish(const PodState& state) {
 void Pod::OnClosed() {
   Publish({.holding = Holding::kFiles});
   watch_log_.OnProgress();
+  left_out_since_.reset();
 }
 
 bool Pod::MayStop() const {
@@ -102,6 +104,32 @@ absl::Status Pod::Retire(const RunDecision& decision, uint64_t cluster_id) {
   return member::WithFault(member::Fault::kRemoved, absl::NotFoundError(decision.reason));
 }
 
+// After a survivor has gone on, the cluster may not know a member, nor the member any of its peers.
+// Then nobody tells it of its removal, so its next start asks.
+absl::Status Pod::CheckNotLeftOut(const MemberFacts& facts, bool votes) {
+  const auto has_quorum = [&](const auto& peer) {
+    return peer.second.ok() && peer.second->has_quorum &&
+           peer.second->cluster_id == facts.own.cluster_id;
+  };
+  // The survivor knew every voter, so a peer that a voter knows would tell it.
+  const auto would_tell = [&](const auto& peer) {
+    return votes && has_quorum(peer) && facts.view->Find(peer.second->member_id) != nullptr;
+  };
+  if (facts.leader != 0 || facts.own.is_stopping ||
+      std::ranges::none_of(facts.around.peers, has_quorum) ||
+      std::ranges::any_of(facts.around.peers, would_tell)) {
+    left_out_since_.reset();
+    return absl::OkStatus();
+  }
+  if (!left_out_since_.has_value()) left_out_since_ = clock_.Monotonic();
+  if (clock_.Monotonic() - *left_out_since_ < kLeftOutTimeMax) return absl::OkStatus();
+  may_be_member_ = true;
+  return member::WithFault(
+      member::Fault::kRemoved,
+      absl::NotFoundError("the other pods have a leader, which does not reach this member. It "
+                          "keeps its data if they still list it"));
+}
+
 absl::Status Pod::TryToAdmit(member::Member& member) {
   MemberFacts facts = FactsOf(member);
   facts.around.record = release_.ReadRecord();
@@ -141,6 +169,7 @@ absl::Status Pod::Watch(member::Member& member) {
       !member.is_learner() && std::ranges::count(facts.view->Voters(), member.id()) > 0;
   if (facts.leader != 0 && votes && !leads && !is_stopping) {
     watch_log_.OnProgress();
+    left_out_since_.reset();
     return absl::OkStatus();
   }
   const bool has_news = is_stopping && !std::exchange(has_looked_while_stopping_, true);
@@ -159,14 +188,15 @@ absl::Status Pod::Watch(member::Member& member) {
   }
   facts.own.is_stopping = is_stopping;
   // Only a voter gives up a leader that has gone.
-  const auto has_quorum = [](const auto& peer) {
-    return peer.second.ok() && peer.second->has_quorum;
+  const auto is_leader = [&](const auto& peer) {
+    return peer.second.ok() && peer.second->has_quorum && peer.second->member_id == facts.leader;
   };
-  if (!votes && !leads && std::ranges::none_of(around.peers, has_quorum)) facts.leader = 0;
+  if (!votes && !leads && std::ranges::none_of(around.peers, is_leader)) facts.leader = 0;
   facts.around = std::move(around);
 
   absl::Status taken = Take(DecideRun(names(), facts), member, facts.around);
   if (member::FaultOf(taken).has_value()) return taken;
+  RETURN_IF_ERROR(CheckNotLeftOut(facts, votes));
   if (is_stopping) {
     const std::optional<std::string> reason = ReasonToStay(names(), facts);
     has_let_go_ = !reason.has_value();

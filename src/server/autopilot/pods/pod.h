@@ -69,18 +69,21 @@ class Pod {
   absl::Status TryToAdmit(member::Member& member);
   absl::Status Take(const RunDecision& decision, member::Member& member,
                     const Surroundings& around);
+  absl::Status CheckNotLeftOut(const MemberFacts& facts, bool votes);
   absl::Status Retire(const RunDecision& decision, uint64_t cluster_id);
 
   const PodOptions options_;
   Release& release_;
   const base::Clock& clock_;
   WaitLog watch_log_;
-  base::Duration next_look_{};  // monotonic
+  base::Duration next_look_{};                    // monotonic
+  std::optional<base::Duration> left_out_since_;  // monotonic
   bool has_looked_while_stopping_ = false;
   std::atomic<bool> is_stopping_{false};
   std::atomic<bool> has_let_go_{false};
   std::atomic<bool> goes_on_alone_{false};    // at the next start
   std::atomic<uint64_t> retired_cluster_{0};  // of its files, while the record names another
+  std::atomic<bool> may_be_member_{false};    // although it has ended as removed
   mutable base::Mutex mutex_;
   PodState state_ ABSL_GUARDED_BY(mutex_);
 };

@@ -72,6 +72,24 @@ class Pod::Starter {
     return found_.has_value() && journal.ok() && journal->pending() == nullptr;
   }
 
+  // Whether a quorum of its cluster says so, after a linearizable read.
+  bool IsUnlisted() {
+    Surroundings around = pod_.ReadRelease();
+    pod_.AskPeers({}, &around);
+    for (const replace::PeerView& view : others_.Views(UrlsWithQuorum(around))) {
+      for (const cluster::Member& peer : view.cluster.members) {
+        if (std::ranges::count(peer.peer_urls, view.url) == 0) continue;
+        for (const std::string& url : peer.client_urls) {
+          const absl::StatusOr<replace::Quorum> quorum = others_.AskQuorum(url);
+          if (!quorum.ok() || quorum->cluster.cluster_id != data_->cluster_id) continue;
+          return std::ranges::count(quorum->cluster.members, data_->member_id,
+                                    &cluster::Member::id) == 0;
+        }
+      }
+    }
+    return false;
+  }
+
   StartFacts Observe() {
     StartFacts facts{.restore = pod_.options_.restore, .backups = backups_};
     // The pod may have moved its files aside.
@@ -85,6 +103,11 @@ class Pod::Starter {
                 : !data_->has_files                        ? Holding::kNothing
                 : data_->cause == replace::Cause::kRemoved ? Holding::kRemoved
                                                            : Holding::kDamaged;
+    const bool is_in_doubt = pod_.may_be_member_.exchange(false) && facts.own == Holding::kRemoved;
+    if (is_in_doubt && !IsUnlisted()) {
+      found_.reset();
+      facts.own = Holding::kFiles;
+    }
     pod_.Publish({.holding = facts.own});
     if (facts.own == Holding::kFiles) return facts;
 
@@ -108,7 +131,8 @@ class Pod::Starter {
         RETURN_IF_ERROR(MoveAside());
         return std::nullopt;
       case StartStep::kJoin:
-        RETURN_IF_ERROR(Join(around));
+        RETURN_IF_ERROR(
+            replace::TryToJoinAsPod(*data_, UrlsWithQuorum(around), others_, &options_));
         return StartKind::kJoin;
       case StartStep::kRestore:
         RETURN_IF_ERROR(is_staged_ ? PublishRestore(around) : StageRestore());
@@ -156,13 +180,13 @@ class Pod::Starter {
     return absl::OkStatus();
   }
 
-  absl::Status Join(const Surroundings& around) {
+  std::set<std::string> UrlsWithQuorum(const Surroundings& around) const {
     std::set<std::string> urls;
     for (const auto& [ordinal, state] : around.peers) {
       if (state.ok() && state->has_quorum && !around.RecordNamesAnother(state->cluster_id))
         urls.insert(names_.PeerUrl(ordinal));
     }
-    return replace::TryToJoinAsPod(*data_, urls, others_, &options_);
+    return urls;
   }
 
   // From here on, no member of an earlier cluster is admitted.
