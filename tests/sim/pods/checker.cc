@@ -3,6 +3,7 @@
 #include <algorithm>
 #include <cstdlib>
 #include <memory>
+#include <span>
 #include <string_view>
 #include <utility>
 
@@ -240,16 +241,20 @@ std::string PodChecker::Unsettled() const {
 }
 
 bool PodChecker::NeedsNoPerson() const {
-  const auto is_running = [this](uint64_t id) {
-    return std::any_of(pods_.begin(), pods_.begin() + outside_.replicas,
-                       [id](const OfPod& pod) { return pod.member_id == id; });
+  const auto running = std::span(pods_).first(static_cast<size_t>(outside_.replicas));
+  const auto is_running = [&](uint64_t id) {
+    return !removed_.contains(id) && std::ranges::count(running, id, &OfPod::member_id) > 0;
   };
   const auto has_majority = [&](const std::vector<uint64_t>& voters) {
     return static_cast<size_t>(std::ranges::count_if(voters, is_running)) > voters.size() / 2;
   };
   std::vector<uint64_t> voters;
   std::ranges::set_difference(ever_voted_, removed_, std::back_inserter(voters));
-  if (has_majority(voters)) return true;
+  // In raft, a change of the voters counts for a member only once it has heard of its commit.
+  const auto can_be_elected = [&](const OfPod& pod) {
+    return HoldsVoter(pod) && has_majority(pod.view->Voters());
+  };
+  if (has_majority(voters) && std::ranges::any_of(running, can_be_elected)) return true;
 
   // A pod that does not run cannot show that its volume is empty.
   for (PodMachine* const pod : outside_.pods) {

@@ -49,6 +49,7 @@ class PodScenario {
     }
     RestartAll();
     Settle(/*with_person=*/false);
+    if (!world_.failed()) CutOffFromLeader(/*joins=*/world_.OneIn(2));
   }
 
   void RunFaults() {
@@ -194,6 +195,26 @@ class PodScenario {
       default:
         FollowAdvice();
     }
+  }
+
+  // A voter of three, or the fourth pod as it joins. It sees that the others have a quorum, and
+  // must keep its data all the same. A voter must not even restart.
+  void CutOffFromLeader(bool joins) {
+    int leader = 0;
+    while (leader < 2 && !Pod(leader).process()->member().is_leader()) ++leader;
+    PodMachine& pod = Pod(joins ? 3 : (leader + 1) % 3);
+    world_.Trace("--- {} is cut off from the leader", pod.name());
+    cluster_.network().Cut(pod, Pod(leader), seconds(50));
+    cluster_.network().Cut(Pod(leader), pod, seconds(50));
+    if (joins) Scale(4);
+    world_.RunFor(seconds(15));
+    const raft::NodeId id = pod.id();
+    const uint64_t run = pod.run();
+    const bool is_member = pod.process() != nullptr;  // a join may take longer
+    world_.RunFor(seconds(35));
+    Settle(/*with_person=*/false);
+    if (is_member && pod.id() != id) world_.Fail("P2: {} has given up intact data", pod.name());
+    if (!joins && pod.run() != run) world_.Fail("P4: {} restarts without need", pod.name());
   }
 
   // Members miss their removal, and their claims return to a cluster that may be another by then.
