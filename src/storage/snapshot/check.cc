@@ -1,6 +1,8 @@
 #include "snapshot/check.h"
 
 #include <algorithm>
+#include <future>
+#include <iterator>
 #include <map>
 #include <optional>
 
@@ -39,20 +41,28 @@ class Checker {
   Checker(base::Files& files, base::Clock& clock, const CheckOptions& options)
       : files_(files), clock_(clock), options_(options) {}
 
-  absl::Status CheckDbFile(const std::string& path, bool may_have_trailer) {
+  // One core must compute the SHA-256, so the rest is checked beside it.
+  absl::Status CheckSnapshotFile(const std::string& path, uint64_t file_bytes) {
     const base::Progress progress("checking");
-    ASSIGN_OR_RETURN(const base::FileInfo info, files_.Stat(path));
-    if (may_have_trailer) {
-      const absl::StatusOr<bool> trailer = VerifyTrailer(files_, path);
-      if (absl::IsDataLoss(trailer.status())) {
-        Find(path, base::Message(trailer.status()));
-      } else {
-        RETURN_IF_ERROR(trailer.status());
-        Tell(*trailer
-                 ? fmt::format("{}: sha256 matches {} bytes", path, info.size_bytes - kTrailerBytes)
-                 : fmt::format("{}: no sha256 in the file", path));
-      }
+    Checker of_db(files_, clock_, options_);
+    auto checking = std::async(std::launch::async | std::launch::deferred,
+                               [&] { return of_db.CheckDbFile(path); });
+    const absl::StatusOr<bool> trailer = VerifyTrailer(files_, path);
+    if (absl::IsDataLoss(trailer.status())) {
+      Find(path, base::Message(trailer.status()));
+    } else {
+      RETURN_IF_ERROR(trailer.status());
+      Tell(*trailer ? fmt::format("{}: sha256 matches {} bytes", path, file_bytes - kTrailerBytes)
+                    : fmt::format("{}: no sha256 in the file", path));
     }
+    RETURN_IF_ERROR(checking.get());
+    std::ranges::move(of_db.result_.findings, std::back_inserter(result_.findings));
+    std::ranges::move(of_db.result_.facts, std::back_inserter(result_.facts));
+    return absl::OkStatus();
+  }
+
+  absl::Status CheckDbFile(const std::string& path) {
+    const base::Progress progress("checking");
     auto db = bolt::DB::Open(files_, path,
                              {.read_only = true,
                               .existing_only = true,
@@ -92,7 +102,7 @@ class Checker {
         options_.wal_dir.empty() ? base::JoinPath(dir, "member/wal") : options_.wal_dir;
     const std::string db_path = base::JoinPath(snap_dir, "db");
     if (base::Exists(files_, db_path)) {
-      RETURN_IF_ERROR(CheckDbFile(db_path, /*may_have_trailer=*/false));
+      RETURN_IF_ERROR(CheckDbFile(db_path));
     } else {
       Find(db_path, "the database is missing");
     }
@@ -243,7 +253,7 @@ class Checker {
     if (db_.consistent_index < start.index && base::Exists(files_, received)) {
       db_path = received;
       db_ = {};
-      RETURN_IF_ERROR(CheckDbFile(db_path, /*may_have_trailer=*/false));
+      RETURN_IF_ERROR(CheckDbFile(db_path));
       if (!db_.readable) return absl::OkStatus();
     }
     CheckTogether(start, report, db_path);
@@ -312,7 +322,7 @@ absl::StatusOr<CheckResult> Check(base::Files& files, base::Clock& clock, const 
     RETURN_IF_ERROR(checker.CheckDirectory(path));
   } else {
     RETURN_IF_ERROR(RefuseCompressed(files, path));
-    RETURN_IF_ERROR(checker.CheckDbFile(path, /*may_have_trailer=*/true));
+    RETURN_IF_ERROR(checker.CheckSnapshotFile(path, info.size_bytes));
   }
   return checker.TakeResult();
 }
