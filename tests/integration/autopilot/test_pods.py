@@ -172,6 +172,30 @@ def test_only_a_pod_without_data_waits_for_the_api_server_and_a_person():
     private_dns.run(needs_the_api_server_only_without_data)
 
 
+def puts_an_old_volume_back(resolver):
+    with release(resolver, 1) as (api, (first, second, third)):
+        serve(first)
+        first.stop()
+        old = Path(first.data_dir).rename(f"{first.data_dir}.old")
+        api.record, api.replicas = None, 3
+        serve(first, second, third)
+        first.as_root("kv/put", {"key": b64("key")})
+
+        first.lose_volume()
+        old.rename(first.data_dir)
+        api.is_down = True
+        wait_for("a leader", lambda: second.http("GET", "/health")[0] == 200)
+        first.start(wait=False).await_text("runs another cluster")
+        assert not first.says(SERVES)
+        api.is_down = False
+        first.await_text(SERVES)
+        assert first.has_the_key()
+
+
+def test_the_volume_of_an_earlier_cluster_is_not_served_while_the_api_server_is_down():
+    private_dns.run(puts_an_old_volume_back)
+
+
 @pytest.mark.parametrize(("flags", "reason"), [
     ("--engram-root-password-file=/password", "--engram-root-password-file needs --engram-statefulset"),
     ("--engram-statefulset=kv --name=kv-01", "must be that of a pod of --engram-statefulset"),

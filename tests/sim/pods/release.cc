@@ -115,6 +115,10 @@ pods::PeerStates SimRelease::Ask(const std::set<int>& ordinals) {
   bool times_out = false;
   absl::Status paused;
   for (const int ordinal : ordinals) {
+    if (ordinal >= kPods) {
+      states.emplace(ordinal, absl::UnavailableError("no such host"));
+      continue;
+    }
     // The responses are not of one moment.
     if (outside_.is_faulty || states.empty()) paused.Update(Pause(Latency()));
     const auto response = paused.ok() ? AskOne(ordinal) : paused;

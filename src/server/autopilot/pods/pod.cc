@@ -33,8 +33,10 @@ MemberFacts FactsOf(member::Member& member) {
                .last_term = member.status().leaderless_last_term,
                .last_index = member.status().leaderless_last_index};
   const cluster::Member* const own = facts.view->Find(member.id());
-  facts.own.has_joined = (own != nullptr && !own->is_learner) ||
-                         base::Exists(*member.options().files, AdmissionPath(member.options()));
+  const bool is_listed_voter = own != nullptr && !own->is_learner;
+  facts.votes = is_listed_voter && !member.is_learner();
+  facts.own.has_joined =
+      is_listed_voter || base::Exists(*member.options().files, AdmissionPath(member.options()));
   return facts;
 }
 
@@ -104,20 +106,9 @@ absl::Status Pod::Retire(const RunDecision& decision, uint64_t cluster_id) {
   return member::WithFault(member::Fault::kRemoved, absl::NotFoundError(decision.reason));
 }
 
-// After a survivor has gone on, the cluster may not know a member, nor the member any of its peers.
-// Then nobody tells it of its removal, so its next start asks.
-absl::Status Pod::CheckNotLeftOut(const MemberFacts& facts, bool votes) {
-  const auto has_quorum = [&](const auto& peer) {
-    return peer.second.ok() && peer.second->has_quorum &&
-           peer.second->cluster_id == facts.own.cluster_id;
-  };
-  // The survivor knew every voter, so a peer that a voter knows would tell it.
-  const auto would_tell = [&](const auto& peer) {
-    return votes && has_quorum(peer) && facts.view->Find(peer.second->member_id) != nullptr;
-  };
-  if (facts.leader != 0 || facts.own.is_stopping ||
-      std::ranges::none_of(facts.around.peers, has_quorum) ||
-      std::ranges::any_of(facts.around.peers, would_tell)) {
+// Nobody tells such a member of its removal, so its next start asks.
+absl::Status Pod::CheckNotLeftOut(const MemberFacts& facts) {
+  if (!SeemsLeftOut(facts)) {
     left_out_since_.reset();
     return absl::OkStatus();
   }
@@ -135,6 +126,12 @@ absl::Status Pod::TryToAdmit(member::Member& member) {
   facts.around.record = release_.ReadRecord();
   if (facts.around.RecordNamesAnother(member.cluster_id()))
     return Retire(DecideRun(names(), facts), member.cluster_id());
+  if (!facts.around.record.ok()) {
+    facts.around.replicas = kPodsMax;  // any of them may run
+    AskPeers(*facts.view, &facts.around);
+    if (const auto reason = ReasonNotToServe(names(), facts))
+      return absl::UnavailableError(*reason);
+  }
   RETURN_IF_ERROR(
       base::Annotate(EnsureAuth(member, release_, options_.bcrypt_cost), "auth is not on yet"));
   base::Files& files = *member.options().files;
@@ -165,9 +162,7 @@ absl::Status Pod::Watch(member::Member& member) {
   }
   const bool is_stopping = is_stopping_;
   const bool leads = facts.leader == member.id();
-  const bool votes =
-      !member.is_learner() && std::ranges::count(facts.view->Voters(), member.id()) > 0;
-  if (facts.leader != 0 && votes && !leads && !is_stopping) {
+  if (facts.leader != 0 && facts.votes && !leads && !is_stopping) {
     watch_log_.OnProgress();
     left_out_since_.reset();
     return absl::OkStatus();
@@ -187,16 +182,12 @@ absl::Status Pod::Watch(member::Member& member) {
     return absl::OkStatus();
   }
   facts.own.is_stopping = is_stopping;
-  // Only a voter gives up a leader that has gone.
-  const auto is_leader = [&](const auto& peer) {
-    return peer.second.ok() && peer.second->has_quorum && peer.second->member_id == facts.leader;
-  };
-  if (!votes && !leads && std::ranges::none_of(around.peers, is_leader)) facts.leader = 0;
   facts.around = std::move(around);
+  facts.leader = LivingLeader(facts);
 
   absl::Status taken = Take(DecideRun(names(), facts), member, facts.around);
   if (member::FaultOf(taken).has_value()) return taken;
-  RETURN_IF_ERROR(CheckNotLeftOut(facts, votes));
+  RETURN_IF_ERROR(CheckNotLeftOut(facts));
   if (is_stopping) {
     const std::optional<std::string> reason = ReasonToStay(names(), facts);
     has_let_go_ = !reason.has_value();

@@ -69,7 +69,7 @@ class Pod {
   absl::Status TryToAdmit(member::Member& member);
   absl::Status Take(const RunDecision& decision, member::Member& member,
                     const Surroundings& around);
-  absl::Status CheckNotLeftOut(const MemberFacts& facts, bool votes);
+  absl::Status CheckNotLeftOut(const MemberFacts& facts);
   absl::Status Retire(const RunDecision& decision, uint64_t cluster_id);
 
   const PodOptions options_;

@@ -284,6 +284,36 @@ RunDecision DecideRun(const Names& names, const MemberFacts& facts) {
   return DecideAsLeader(names, facts);
 }
 
+uint64_t LivingLeader(const MemberFacts& facts) {
+  const auto is_leader = [&](const auto& peer) {
+    return peer.second.ok() && peer.second->has_quorum && peer.second->member_id == facts.leader;
+  };
+  const bool lives = facts.votes || facts.leader == facts.own.member_id ||
+                     std::ranges::any_of(facts.around.peers, is_leader);
+  return lives ? facts.leader : 0;
+}
+
+bool SeemsLeftOut(const MemberFacts& facts) {
+  if (facts.leader != 0 || facts.own.is_stopping) return false;
+  bool cluster_runs = false;
+  for (const auto& [ordinal, state] : facts.around.peers) {
+    if (!state.ok() || !state->has_quorum || state->cluster_id != facts.own.cluster_id) continue;
+    // The survivor knew every voter, so a peer that a voter knows would tell it.
+    if (facts.votes && facts.view->Find(state->member_id) != nullptr) return false;
+    cluster_runs = true;
+  }
+  return cluster_runs;
+}
+
+std::optional<std::string> ReasonNotToServe(const Names& names, const MemberFacts& facts) {
+  for (const auto& [ordinal, state] : facts.around.peers) {
+    if (!state.ok() || !state->has_quorum || state->cluster_id == facts.own.cluster_id) continue;
+    return fmt::format("{} runs another cluster, and {}", names.Pod(ordinal),
+                       Unread(names, facts.around).value_or("the record decides"));
+  }
+  return std::nullopt;
+}
+
 std::optional<std::string> ReasonToStay(const Names& names, const MemberFacts& facts) {
   const absl::StatusOr<int>& replicas = facts.around.replicas;
   if (replicas.ok()

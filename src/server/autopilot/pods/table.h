@@ -49,6 +49,7 @@ struct MemberFacts {
   uint64_t leader = 0;
   cluster::Membership::ViewPtr view;
   Surroundings around;
+  bool votes = true;
 };
 enum class RunStep : uint8_t {
   kGoOn,
@@ -65,6 +66,14 @@ struct RunDecision {
   std::string reason;  // to wait or retire
 };
 RunDecision DecideRun(const Names& names, const MemberFacts& facts);
+
+// facts.leader, or 0 if that has gone: only a voter finds that out by raft.
+uint64_t LivingLeader(const MemberFacts& facts);
+// Whether its cluster runs, but may not know this member, or this member none of its peers. A
+// survivor's step can leave that.
+bool SeemsLeftOut(const MemberFacts& facts);
+// Before the first client, if the record cannot be read: why to wait for it, or empty.
+std::optional<std::string> ReasonNotToServe(const Names& names, const MemberFacts& facts);
 
 // After SIGTERM: why the member should still run, or empty.
 std::optional<std::string> ReasonToStay(const Names& names, const MemberFacts& facts);

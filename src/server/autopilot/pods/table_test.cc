@@ -228,6 +228,25 @@ TEST(PodTable, AMemberAndItsStopKeepTheRulesForEveryInput) {
   EXPECT_EQ(taken.size(), 7);
 }
 
+TEST(PodTable, AMemberDoubtsItselfOnlyBesideAnotherQuorum) {
+  const auto is_foreign = [](const PodState& state) { return state.cluster_id == kOtherCluster; };
+  for (const PeerStates& peers : EveryPeersOf(0)) {
+    MemberFacts facts{.own = Running(0, false), .view = Voters(3), .around = {.peers = peers}};
+    const bool cluster_runs = CountPeers(facts.around, IsVoting) > 0;
+    EXPECT_EQ(ReasonNotToServe(NamesOf(0), facts).has_value(),
+              CountPeers(facts.around, is_foreign) > 0);
+    EXPECT_FALSE(SeemsLeftOut(facts)) << "its peers would tell it";
+    facts.view = Voters(1);
+    EXPECT_EQ(SeemsLeftOut(facts), cluster_runs);
+    facts.view = Voters(3);
+    facts.votes = false;
+    EXPECT_EQ(SeemsLeftOut(facts), cluster_runs);
+    facts.leader = IdOf(1);
+    EXPECT_FALSE(SeemsLeftOut(facts));
+    EXPECT_EQ(LivingLeader(facts) != 0, peers.at(1).ok() && peers.at(1)->has_quorum);
+  }
+}
+
 TEST(PodTable, AbsentMembersKeepALonePodFromRestoring) {
   const StartFacts facts{.around = {1, Served(), {{1, Down()}, {2, Down()}}},
                          .backups = Backups::kExist};
