@@ -32,7 +32,7 @@ auth:
   secret: ""
   key: password
 
-# Either one turns mutual TLS on, for clients and peers. Fixed at the first install.
+# Either one turns mutual TLS on, for clients and peers. It can change only at one replica.
 tls:
   # A Secret with tls.crt, tls.key and ca.crt.
   secret: ""

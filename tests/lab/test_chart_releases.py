@@ -203,10 +203,21 @@ def test_an_emptied_release_goes_back_to_a_time(new_release):
     with release.step("back to a time", 1):
         release.sh(EMPTY + INSTALL)
     assert too_late in release.lost
+    safe = await_backup(release)
 
     release.lose_volumes(0)
     release.await_reason("etcd-0", release.values["restore"]["to"])
     assert_nobody_serves(release)
+
+    release.sh("kubectl delete namespace $NAMESPACE")
+    release.create_namespace()
+    release.sh(KEEPER_SECRET_AGAIN + START_INSTALL)
+    release.await_reason("etcd-0", "may be left over")
+    assert_nobody_serves(release)
+    release.witness.expect_restore(safe)
+    del release.values["restore"]
+    with release.step("the value is taken out", 1):
+        release.sh(START_UPGRADE + DELETE_PODS)
 
 
 def test_bitnamis_volumes_are_taken_over(new_release):
@@ -310,6 +321,33 @@ def test_bad_password_keeps_a_pod_from_joining(new_release):
         release.witness.check()
         assert set(release.members()) == {"etcd-0"}
         set_password(PASSWORD)
+
+
+def test_tls_comes_to_a_running_release_only_at_one_replica(new_release):
+    release = new_release(tls=True)
+    secure = release.witness
+    contexts = {"tls": secure.tls, "anonymous_tls": secure.anonymous_tls}
+    secure.stop()
+    release.start_witness(None)
+    tls = release.values.pop("tls")
+    install(release)
+    release.values["tls"] = tls
+    release.sh(START_UPGRADE)
+    release.await_reason("etcd-2", "knows it as http://")
+    time.sleep(10)
+    assert release.ready_pods() == {"etcd-0", "etcd-1"}
+    del release.values["tls"]
+    with release.step("TLS is taken out again", 3):
+        release.sh(START_UPGRADE + "kubectl delete pod etcd-2")
+
+    scale(release, 1)
+    release.witness.stop()
+    kept = release.witness.acknowledged[-1]
+    release.values["tls"] = tls
+    release.sh(f"{UPGRADE}kubectl rollout status statefulset/etcd --timeout=5m")
+    assert kept in release.sh(f"kubectl exec etcd-0 -- engramctl get {kept}; kubectl exec etcd-0 -- engramctl del --prefix /witness/")
+    release.start_witness(None, **contexts)
+    scale(release, 3)
 
 
 def test_bad_luck_with_all_volumes_and_no_backups_needs_a_person(new_release):

@@ -70,6 +70,11 @@ def test_the_server_accepts_the_flags_and_every_file_is_mounted(chart, values):
     assert [path for path in paths if not any(path.startswith(f"{mount['mountPath']}/") for mount in member["volumeMounts"])] == []
 
 
+def test_the_chart_knows_the_servers_flags():
+    shown = subprocess.run([f"{BIN}/engram", "--help"], capture_output=True, text=True, check=True).stdout
+    assert (ROOT / "deploy/chart/flags.txt").read_text().split() == sorted(set(re.findall(r"^  --([a-z0-9-]+)", shown, re.M)))
+
+
 def test_no_flag_of_the_chart_can_be_overridden(chart):
     own = [flag.removeprefix("--").partition("=")[0] for flag in pod_of(chart, EVERYTHING)["containers"][0]["args"]]
     assert len(own) > 15
@@ -129,6 +134,7 @@ def test_the_alerts_are_ours_and_get_their_jobs(chart, backups):
     ({"restore": {"volume": SNAPSHOT["volume"]}}, "needs both"),
     ({"restore": {**SNAPSHOT, "to": "never"}}, "set only one"),
     ({"restore": {**SNAPSHOT, "file": "../a.db"}}, "a path within"),
+    ({"flags": {"auto-compaction-retension": "1h"}}, "no such flag"),
     ({"flags": {"--name": "x"}}, "without dashes"),
     ({"flags": {"name=x --a": "x"}}, "no flag's name"),
     ({"flags": {"initial-cluster-state": "new"}}, "decide that flag"),

@@ -61,5 +61,8 @@
 {{- if regexMatch (printf "^(%s)$" (join "|" $own)) $flag }}
   {{- fail (printf "flags.%s: the chart and its pods decide that flag; remove it" $flag) }}
 {{- end }}
+{{- if not (has $flag ($.Files.Lines "flags.txt")) }}
+  {{- fail (printf "flags.%s: the server has no such flag; see engram --help" $flag) }}
+{{- end }}
 {{- end }}
 {{- end }}

@@ -35,7 +35,7 @@ replace::RemoteOptions RemoteOptionsOf(const Config& config) {
       .credentials_advice =
           config.statefulset.empty()
               ? "Give them with --engram-autopilot-credentials-file, or replace the member by hand"
-              : "Put the cluster's root password into the Secret that the chart's values name"};
+              : "Put the cluster's root password into a Secret, and name that in auth.secret"};
   if (const std::string& file = config.autopilot_credentials_file; !file.empty()) {
     options.credentials = [file] { return replace::ReadCredentials(file); };
   } else if (const std::string& root = config.root_password_file; !root.empty()) {

@@ -196,6 +196,33 @@ def test_the_volume_of_an_earlier_cluster_is_not_served_while_the_api_server_is_
     private_dns.run(puts_an_old_volume_back)
 
 
+def puts_a_copy_back(resolver):
+    with release(resolver, 1) as (api, pods):
+        first = pods[0]
+        serve(first)
+        first.stop()
+        copy = shutil.copytree(first.data_dir, f"{first.data_dir}.copy")
+        api.replicas = 3
+        serve(*pods)
+        first.as_root("kv/put", {"key": b64("key")})
+        for pod in pods:
+            pod.kill()
+
+        first.lose_volume()
+        Path(copy).rename(first.data_dir)
+        api.replicas = 1
+        first.start(wait=False).await_text("an old copy, from before kv-2 joined")
+        assert not first.says(SERVES)
+        api.replicas = 3
+        serve(*pods[1:])
+        first.await_text(SERVES)
+        assert first.has_the_key()
+
+
+def test_a_copy_from_before_the_others_joined_is_not_served_while_they_are_away():
+    private_dns.run(puts_a_copy_back)
+
+
 @pytest.mark.parametrize(("flags", "reason"), [
     ("--engram-root-password-file=/password", "--engram-root-password-file needs --engram-statefulset"),
     ("--engram-statefulset=kv --name=kv-01", "must be that of a pod of --engram-statefulset"),

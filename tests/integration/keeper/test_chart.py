@@ -14,7 +14,7 @@ from auth_testing import Caller, enable_auth, log_in, span
 from chart_pods import Operator, Pod, files_of
 from engram_testing import scratch, wait_for
 from fake_s3 import FakeS3, error
-from rig import DAMAGED, KEY, OK, UNPROVEN, UNREACHABLE, UNSAFE, USAGE, Tls
+from rig import DAMAGED, HOLE, KEY, OK, UNPROVEN, UNREACHABLE, UNSAFE, USAGE, Tls
 
 
 class Site:
@@ -159,6 +159,24 @@ def test_a_deleted_namespace_comes_back_with_its_data_and_users(site: Site) -> N
         new.await_protected(["db-0"])
     assert len(new.ok("windows", "-o", "json").json) == 3
     assert site.operator.run("verify", "--all", "--deep").code == OK
+
+
+def test_a_point_from_before_the_last_restore_can_be_refused(site: Site) -> None:
+    pod = site.running_pod()
+    revision = pod.member.put("a/1", "second")["header"]["revision"]
+    await_stored(pod, "a/1", "second")
+
+    def attempt(name: str, *flags: str) -> int:
+        return int(pod.run("restore", "--to", revision, "--data-dir", str(pod.volume / name), *flags).code)
+
+    assert attempt("first", "--current-timeline") == OK
+    pod.stop()
+    pod.new_volume()
+    assert pod.restore(revision).code == OK
+    pod.member.start().put("a/1", "third")
+    pod.start_sidecar()
+    await_stored(pod, "a/1", "third")
+    assert (attempt("again", "--current-timeline"), attempt("asked")) == (HOLE, OK)
 
 
 def test_doubt_is_never_none(site: Site) -> None:

@@ -150,7 +150,7 @@ absl::StatusOr<pods::Backups> SimRelease::FindBackups() {
   return outside_.backup.has_value() ? pods::Backups::kExist : pods::Backups::kNone;
 }
 
-absl::Status SimRelease::Restore(const std::string&, const std::string& dir) {
+absl::Status SimRelease::Restore(const std::string&, bool, const std::string& dir) {
   RETURN_IF_ERROR(ReachBucket());
   if (!outside_.backup.has_value()) return absl::NotFoundError("there is no backup");
   pod_.disk().Put(kDownloadPath, *outside_.backup);

@@ -296,7 +296,8 @@ class PodScenario {
       Pod(holder).DeleteWithClaim();
     } else if (const int damaged = after("and the data of p-"); damaged >= 0) {
       Pod(damaged).DeleteWithClaim();
-    } else if (reason.contains("had not finished joining")) {
+    } else if (reason.contains("had not finished joining") ||
+               reason.contains("has left the cluster")) {
       pod.DeleteWithClaim();
     } else {
       return false;

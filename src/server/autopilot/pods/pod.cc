@@ -35,8 +35,8 @@ MemberFacts FactsOf(member::Member& member) {
   const cluster::Member* const own = facts.view->Find(member.id());
   const bool is_listed_voter = own != nullptr && !own->is_learner;
   facts.votes = is_listed_voter && !member.is_learner();
-  facts.own.has_joined =
-      is_listed_voter || base::Exists(*member.options().files, AdmissionPath(member.options()));
+  facts.was_recorded = base::Exists(*member.options().files, AdmissionPath(member.options()));
+  facts.own.has_joined = is_listed_voter || facts.was_recorded;
   return facts;
 }
 
@@ -62,6 +62,7 @@ void Pod::OnClosed() {
   Publish({.holding = Holding::kFiles});
   watch_log_.OnProgress();
   left_out_since_.reset();
+  is_admitted_ = false;
 }
 
 bool Pod::MayStop() const {
@@ -91,11 +92,14 @@ void Pod::AskPeers(const cluster::Membership::View& view, Surroundings* around) 
   around->peers = release_.Ask(ordinals);
 }
 
-absl::Status Pod::UpdateRecord(member::Member& member, const Surroundings& around) {
+absl::Status Pod::UpdateRecord(member::Member& member, const Surroundings& around,
+                               bool forgets_members) {
   RETURN_IF_ERROR(base::Annotate(around.record.status(),
                                  fmt::format("the ConfigMap {} cannot be read", names().Record())));
   const Record stored = around.record->value_or(Record());
-  Record updated = Updated(stored, names(), member.cluster_id(), *member.membership());
+  Record updated = stored;
+  if (forgets_members) updated.members.clear();
+  updated = Updated(std::move(updated), names(), member.cluster_id(), *member.membership());
   if (updated == stored) return absl::OkStatus();
   return base::Annotate(release_.WriteRecord(updated),
                         fmt::format("the ConfigMap {} cannot be written", names().Record()));
@@ -108,17 +112,21 @@ absl::Status Pod::Retire(const RunDecision& decision, uint64_t cluster_id) {
 
 // Nobody tells such a member of its removal, so its next start asks.
 absl::Status Pod::CheckNotLeftOut(const MemberFacts& facts) {
-  if (!SeemsLeftOut(facts)) {
+  // It began to serve while it could not read the record.
+  const std::optional<std::string> old_data = is_admitted_ && facts.leader == facts.own.member_id
+                                                  ? SignOfOldData(names(), facts)
+                                                  : std::nullopt;
+  if (!old_data.has_value() && !SeemsLeftOut(facts)) {
     left_out_since_.reset();
     return absl::OkStatus();
   }
   if (!left_out_since_.has_value()) left_out_since_ = clock_.Monotonic();
   if (clock_.Monotonic() - *left_out_since_ < kLeftOutTimeMax) return absl::OkStatus();
   may_be_member_ = true;
-  return member::WithFault(
-      member::Fault::kRemoved,
-      absl::NotFoundError("the other pods have a leader, which does not reach this member. It "
-                          "keeps its data if they still list it"));
+  return member::WithFault(member::Fault::kRemoved,
+                           absl::NotFoundError(old_data.value_or(
+                               "the other pods have a leader, which does not reach this member. It "
+                               "keeps its data if they still list it")));
 }
 
 absl::Status Pod::TryToAdmit(member::Member& member) {
@@ -126,19 +134,31 @@ absl::Status Pod::TryToAdmit(member::Member& member) {
   facts.around.record = release_.ReadRecord();
   if (facts.around.RecordNamesAnother(member.cluster_id()))
     return Retire(DecideRun(names(), facts), member.cluster_id());
+  if (has_gone_on_alone_) {
+    // Its log may lack an addition, whose member is then never removed.
+    RETURN_IF_ERROR(UpdateRecord(member, facts.around, /*forgets_members=*/true));
+    has_gone_on_alone_ = false;
+    facts.around.record = release_.ReadRecord();
+  }
   if (!facts.around.record.ok()) {
     facts.around.replicas = kPodsMax;  // any of them may run
     AskPeers(*facts.view, &facts.around);
-    if (const auto reason = ReasonNotToServe(names(), facts))
-      return absl::UnavailableError(*reason);
   }
+  if (const cluster::Member* const own = facts.view->Find(member.id());
+      facts.view->members.size() == 1 && own != nullptr &&
+      names().OrdinalOf(*own) != names().ordinal) {
+    RETURN_IF_ERROR(AwaitProposal(release_, [&](member::ProposalPtr proposal) {
+      member.UpdateMember(member.id(), member.options().peer_urls, std::move(proposal));
+    }));
+  }
+  facts.view = member.membership();  // no older than the record
+  if (const auto reason = ReasonNotToServe(names(), facts)) return absl::UnavailableError(*reason);
   RETURN_IF_ERROR(
       base::Annotate(EnsureAuth(member, release_, options_.bcrypt_cost), "auth is not on yet"));
-  base::Files& files = *member.options().files;
-  const std::string path = AdmissionPath(member.options());
-  if (base::Exists(files, path)) return absl::OkStatus();
+  if (facts.was_recorded) return absl::OkStatus();
   RETURN_IF_ERROR(UpdateRecord(member, facts.around));
-  return base::WriteFileAtomically(files, path, "", 0600);
+  return base::WriteFileAtomically(*member.options().files, AdmissionPath(member.options()), "",
+                                   0600);
 }
 
 absl::Status Pod::Admit(member::Member& member, absl::FunctionRef<absl::Status()> loss) {
@@ -146,6 +166,7 @@ absl::Status Pod::Admit(member::Member& member, absl::FunctionRef<absl::Status()
   while (true) {
     RETURN_IF_ERROR(loss());
     absl::Status admitted = TryToAdmit(member);
+    is_admitted_ = admitted.ok();
     if (admitted.ok() || member::FaultOf(admitted).has_value()) return admitted;
     log.Say(base::Message(admitted));
     RETURN_IF_ERROR(release_.Pause(kBusyLookInterval));

@@ -65,7 +65,8 @@ class Pod {
   // Without its peers.
   Surroundings ReadRelease();
   void AskPeers(const cluster::Membership::View& view, Surroundings* around);
-  absl::Status UpdateRecord(member::Member& member, const Surroundings& around);
+  absl::Status UpdateRecord(member::Member& member, const Surroundings& around,
+                            bool forgets_members = false);
   absl::Status TryToAdmit(member::Member& member);
   absl::Status Take(const RunDecision& decision, member::Member& member,
                     const Surroundings& around);
@@ -78,8 +79,10 @@ class Pod {
   WaitLog watch_log_;
   base::Duration next_look_{};                    // monotonic
   std::optional<base::Duration> left_out_since_;  // monotonic
+  bool has_gone_on_alone_ = false;  // and the record does not know yet; the starting thread
   bool has_looked_while_stopping_ = false;
   std::atomic<bool> is_stopping_{false};
+  std::atomic<bool> is_admitted_{false};
   std::atomic<bool> has_let_go_{false};
   std::atomic<bool> goes_on_alone_{false};    // at the next start
   std::atomic<uint64_t> retired_cluster_{0};  // of its files, while the record names another

@@ -135,7 +135,7 @@ class Pod::Starter {
             replace::TryToJoinAsPod(*data_, UrlsWithQuorum(around), others_, &options_));
         return StartKind::kJoin;
       case StartStep::kRestore:
-        RETURN_IF_ERROR(is_staged_ ? PublishRestore(around) : StageRestore());
+        RETURN_IF_ERROR(is_staged_ ? PublishRestore(around) : StageRestore(around));
         return std::nullopt;
       case StartStep::kFound:
         RETURN_IF_ERROR(Found(around));
@@ -157,7 +157,7 @@ class Pod::Starter {
   absl::StatusOr<StartKind> Start() {
     pod_.retired_cluster_ = 0;
     if (pod_.goes_on_alone_.exchange(false)) {
-      options_.force_new_cluster = true;
+      options_.force_new_cluster = pod_.has_gone_on_alone_ = true;
       return StartKind::kRestart;
     }
     // A founding that was cut off before its first entry cannot go on without its token.
@@ -209,13 +209,14 @@ class Pod::Starter {
     return absl::OkStatus();
   }
 
-  absl::Status StageRestore() {
+  absl::Status StageRestore(const Surroundings& around) {
     const std::string& source = pod_.options_.restore;
     LOG_WARN("autopilot restores the cluster, since no pod has data", {"source", source});
     RETURN_IF_ERROR(base::RemoveTree(files_, staging_));
     RETURN_IF_ERROR(base::MakeDirectoriesDurably(files_, options_.data_dir, 0700));
-    RETURN_IF_ERROR(base::Annotate(release_.Restore(source, staging_),
-                                   fmt::format("restoring {} failed", source)));
+    RETURN_IF_ERROR(base::Annotate(
+        release_.Restore(source, /*may_be_used=*/!RemembersRestores(around), staging_),
+        fmt::format("restoring {} failed", source)));
     is_staged_ = true;
     return absl::OkStatus();
   }

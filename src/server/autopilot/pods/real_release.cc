@@ -26,8 +26,8 @@ constexpr off_t kOutputBytesKept = 4096;
 // So that no client takes a revision that it has seen for one of the restored cluster.
 constexpr char kSnapshotBump[] = "--bump-revision=1000000000";
 
-std::string WithoutLastLineEnds(std::string text) {
-  text.erase(text.find_last_not_of("\r\n") + 1);
+std::string WithoutLineEnd(std::string text) {
+  if (text.ends_with('\n')) text.resize(text.size() - (text.ends_with("\r\n") ? 2 : 1));
   return text;
 }
 
@@ -36,7 +36,7 @@ std::string EndOf(const net::Fd& output) {
   const off_t from = std::max<off_t>(::lseek(output.get(), 0, SEEK_END) - kOutputBytesKept, 0);
   const ssize_t got = ::pread(output.get(), text.data(), text.size(), from);
   text.resize(static_cast<size_t>(std::max<ssize_t>(got, 0)));
-  return WithoutLastLineEnds(std::move(text));
+  return WithoutLineEnd(std::move(text));
 }
 
 class RealRelease final : public Release {
@@ -66,10 +66,12 @@ class RealRelease final : public Release {
     return absl::InternalError("'engram-keeper chart backups' has printed something unknown");
   }
 
-  absl::Status Restore(const std::string& source, const std::string& dir) override {
+  absl::Status Restore(const std::string& source, bool may_be_used,
+                       const std::string& dir) override {
     const Names& names = api_.names();
     std::vector<std::string> command = {"engram-keeper", "restore",
                                         "--to=" + (source == kRestoreLatest ? "proven" : source)};
+    if (may_be_used && source != kRestoreLatest) command.emplace_back("--current-timeline");
     if (IsSnapshotFile(source)) {
       command = {"engramutl",
                  "snapshot",
@@ -147,10 +149,13 @@ std::unique_ptr<Release> NewRealRelease(KubeApi api, RealReleaseOptions options,
 absl::StatusOr<std::string> ReadRootPassword(const std::string& path) {
   constexpr size_t kFileBytesMax = 4096;
   ASSIGN_OR_RETURN(std::string text, base::ReadInputFile(path, kFileBytesMax));
-  std::string password = WithoutLastLineEnds(std::move(text));
-  if (!password.empty() && auth::ValidatePassword(password).ok()) return password;
+  std::string password = WithoutLineEnd(std::move(text));
+  if (!password.empty() && password.find_first_of("\r\n") == std::string::npos &&
+      auth::ValidatePassword(password).ok()) {
+    return password;
+  }
   return base::MakeStatus(absl::StatusCode::kInvalidArgument,
-                          "the root password in {} must have 1 to {} bytes, and no NUL; correct "
+                          "the root password in {} must be one line of 1 to {} bytes; correct "
                           "the Secret",
                           path, auth::kPasswordBytesMax);
 }

@@ -22,10 +22,7 @@ struct RealReleaseOptions {
 std::unique_ptr<Release> NewRealRelease(KubeApi api, RealReleaseOptions options,
                                         const net::Interrupt& interrupt);
 
-// Line ends at the end of the file are not part of the password.
+// The file has one line, as for the keeper. Its end is not part of the password.
 absl::StatusOr<std::string> ReadRootPassword(const std::string& path);
-
-// Whether an --engram-restore names a snapshot file, and not a point of the backups.
-inline bool IsSnapshotFile(const std::string& source) { return source.starts_with('/'); }
 
 }  // namespace pods

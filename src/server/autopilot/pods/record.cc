@@ -24,8 +24,6 @@ Record Updated(Record record, const Names& names, uint64_t cluster_id,
                const cluster::Membership::View& view) {
   record.cluster_id = cluster_id;
   record.served = true;
-  // Its log may lack an addition, whose member is then never removed.
-  if (record.survivor == names.Pod(names.ordinal)) record.members.clear();
   record.survivor.clear();  // it must not wait for a later loss of the quorum
   // A view may be behind, but a removal is final.
   std::erase_if(record.members, [&](const auto& one) { return view.removed.contains(one.first); });

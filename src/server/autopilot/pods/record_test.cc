@@ -31,7 +31,7 @@ TEST(PodRecord, AnEditedOneIsNeverTakenForNone) {
   EXPECT_TRUE(absl::IsNotFound(DecodeFailure(404, R"({"reason":"NotFound"})")));
 }
 
-TEST(PodRecord, AViewThatIsBehindDropsOnlyRemovedMembersUnlessItIsTheSurvivors) {
+TEST(PodRecord, AViewThatIsBehindDropsOnlyRemovedMembers) {
   const auto names = ParseNames("kv", "kv-1", "https://kv-1.kv-headless.shop.svc:2380");
   ASSERT_TRUE(names.ok());
   const cluster::Membership::View view{
@@ -40,8 +40,6 @@ TEST(PodRecord, AViewThatIsBehindDropsOnlyRemovedMembersUnlessItIsTheSurvivors) 
       .removed = {0xc}};
   EXPECT_EQ(Updated({.members = {{0xc, 2}, {0xd, 3}}, .survivor = "kv-0"}, *names, 5, view),
             (Record{.cluster_id = 5, .served = true, .members = {{0xa, 10}, {0xd, 3}}}));
-  EXPECT_EQ(Updated({.members = {{0xd, 3}}, .survivor = "kv-1"}, *names, 5, view).members,
-            (std::map<uint64_t, int>{{0xa, 10}}));
 }
 
 TEST(PodRecord, OnlyAScaleGivesTheReplicas) {

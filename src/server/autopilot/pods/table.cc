@@ -120,8 +120,15 @@ StartDecision DecideOrigin(const Names& names, const StartFacts& facts) {
       return WaitToStart(
           "the values still ask to restore {}, but the cluster that came from that has run since. "
           "For the newest backup, take that out of the values and delete the pods. To restore the "
-          "same again, run: {}",
-          base::GoQuote(facts.restore), DeleteRecordCommand(names));
+          "same again, run: {} patch configmap {} -p '{{\"data\":{{\"restored\":\"\"}}}}'",
+          base::GoQuote(facts.restore), Kubectl(names), names.Record());
+    }
+    if (IsSnapshotFile(facts.restore) && backups == Backups::kExist &&
+        !RemembersRestores(facts.around)) {
+      return WaitToStart(
+          "the values name a snapshot file, but there are backups, which may be newer. To restore "
+          "those, take the file out of the values and delete the pods. To use the file, make this "
+          "release's Secret with another --name");
     }
     return {.step = StartStep::kRestore};
   }
@@ -133,8 +140,9 @@ StartDecision DecideOrigin(const Names& names, const StartFacts& facts) {
   }
   if (record == nullptr || record->is_only_begun()) return {.step = StartStep::kFound};
   return WaitToStart(
-      "this release has had data, but every volume is empty and there are no backups. Put the "
-      "volumes back, or name a snapshot file in the values and delete the pods. To start an empty "
+      "this release has had data, but its pods' volumes are empty and there are no backups. Put "
+      "the volumes back, or name a snapshot file in the values and delete the pods. To start an "
+      "empty "
       "cluster instead, run: {}",
       DeleteRecordCommand(names));
 }
@@ -158,8 +166,31 @@ const PodState* StateOf(const Names& names, const MemberFacts& facts, uint64_t i
   return nullptr;
 }
 
+std::optional<std::string> Unlisted(const Names& names, const MemberFacts& facts) {
+  const Record* const record = facts.around.known_record();
+  if (record == nullptr || !facts.was_recorded || record->members.contains(facts.own.member_id))
+    return std::nullopt;
+  return fmt::format(
+      "its data is that of a member that has left the cluster, and is out of date. Start the "
+      "present members; if those have lost their data, delete this pod's claim and the pod. To run "
+      "on this data all the same, run: {}",
+      DeleteRecordCommand(names));
+}
+
+// As when TLS was turned on or off: the others would call it in vain.
+std::optional<std::string> Moved(const Names& names, const MemberFacts& facts) {
+  const cluster::Member* const own = facts.view->Find(facts.own.member_id);
+  if (own == nullptr || names.OrdinalOf(*own) == names.ordinal) return std::nullopt;
+  return fmt::format(
+      "its cluster knows it as {}, but the values make it {}. Set TLS, the name and the domain "
+      "back, and delete this pod. To change them, first scale to 1",
+      fmt::join(own->peer_urls, ","), names.PeerUrl(names.ordinal));
+}
+
 RunDecision DecideWithoutLeader(const Names& names, const MemberFacts& facts) {
+  if (auto moved = Moved(names, facts)) return WaitToRun(*std::move(moved));
   if (auto silence = Silence(names, facts.around)) return WaitToRun(*std::move(silence));
+  if (auto unlisted = Unlisted(names, facts)) return WaitToRun(*std::move(unlisted));
   if (!facts.own.has_joined) {
     return WaitToRun(
         "there is no leader, and this pod had not finished joining. If the other pods have lost "
@@ -256,6 +287,10 @@ bool IsBeyond(const Names& names, const cluster::Member& member, const Surroundi
   return replicas > 0 && names.OrdinalOf(member).value_or(0) >= replicas;
 }
 
+bool RemembersRestores(const Surroundings& around) {
+  return around.known_record() != nullptr && !around.known_record()->is_only_begun();
+}
+
 StartDecision DecideStart(const Names& names, const StartFacts& facts) {
   if (facts.own == Holding::kFiles) return {.step = StartStep::kStart};
   if (auto unread = Unread(names, facts.around)) return {.reason = *std::move(unread)};
@@ -279,6 +314,7 @@ RunDecision DecideRun(const Names& names, const MemberFacts& facts) {
   if (facts.leader == 0) return DecideWithoutLeader(names, facts);
   if (facts.leader != facts.own.member_id || !facts.own.has_quorum) return {};
   if (auto unread = Unread(names, facts.around)) return WaitToRun(*std::move(unread));
+  if (auto sign = SignOfOldData(names, facts)) return WaitToRun(*std::move(sign));
   if (record == nullptr || *record != Updated(*record, names, facts.own.cluster_id, *facts.view))
     return {.step = RunStep::kUpdateRecord};
   return DecideAsLeader(names, facts);
@@ -305,7 +341,24 @@ bool SeemsLeftOut(const MemberFacts& facts) {
   return cluster_runs;
 }
 
+std::optional<std::string> SignOfOldData(const Names& names, const MemberFacts& facts) {
+  const Record* const record = facts.around.known_record();
+  if (record == nullptr) return std::nullopt;
+  int highest = -1;
+  for (const auto& [id, ordinal] : record->members) {
+    if (facts.view->Find(id) == nullptr && !facts.view->removed.contains(id))
+      highest = std::max(highest, ordinal);
+  }
+  if (highest < 0) return Unlisted(names, facts);
+  return fmt::format(
+      "its data is an old copy, from before {} joined. Let the present members run, with at least "
+      "{} replicas. To run on this copy all the same, delete their claims, and run: {}",
+      names.Pod(highest), highest + 1, DeleteRecordCommand(names));
+}
+
 std::optional<std::string> ReasonNotToServe(const Names& names, const MemberFacts& facts) {
+  if (auto sign = SignOfOldData(names, facts)) return sign;
+  if (auto moved = Moved(names, facts)) return moved;
   for (const auto& [ordinal, state] : facts.around.peers) {
     if (!state.ok() || !state->has_quorum || state->cluster_id == facts.own.cluster_id) continue;
     return fmt::format("{} runs another cluster, and {}", names.Pod(ordinal),

@@ -18,6 +18,8 @@ namespace pods {
 
 inline constexpr char kRestoreLatest[] = "latest";
 inline constexpr char kRestoreNever[] = "never";
+// Whether an --engram-restore names a snapshot file, and not a point of the backups.
+inline bool IsSnapshotFile(const std::string& source) { return source.starts_with('/'); }
 
 // What a pod has read. `peers` has every other pod that is within the replicas, in the record or
 // in its membership.
@@ -42,6 +44,8 @@ struct StartDecision {
   StartStep step = StartStep::kWait;
   std::string reason;  // to wait, with what a person can do
 };
+// Whether the record would show that --engram-restore was used. It does not outlive its namespace.
+bool RemembersRestores(const Surroundings& around);
 StartDecision DecideStart(const Names& names, const StartFacts& facts);
 
 struct MemberFacts {
@@ -50,6 +54,7 @@ struct MemberFacts {
   cluster::Membership::ViewPtr view;
   Surroundings around;
   bool votes = true;
+  bool was_recorded = true;  // the record has had this member
 };
 enum class RunStep : uint8_t {
   kGoOn,
@@ -72,7 +77,9 @@ uint64_t LivingLeader(const MemberFacts& facts);
 // Whether its cluster runs, but may not know this member, or this member none of its peers. A
 // survivor's step can leave that.
 bool SeemsLeftOut(const MemberFacts& facts);
-// Before the first client, if the record cannot be read: why to wait for it, or empty.
+// For a member that has caught up: how the record shows that its data is an old copy, or empty.
+std::optional<std::string> SignOfOldData(const Names& names, const MemberFacts& facts);
+// Before its first client: why to wait, or empty. It needs the peers if the record is unread.
 std::optional<std::string> ReasonNotToServe(const Names& names, const MemberFacts& facts);
 
 // After SIGTERM: why the member should still run, or empty.

@@ -79,7 +79,8 @@ std::vector<Surroundings> EverySurroundingsOf(int own) {
       Served("kv-0"),
       Served("kv-2"),
       Record{.cluster_id = kOtherCluster, .served = true},
-      Record{.cluster_id = kCluster},
+      Record{.cluster_id = kCluster, .members = {{IdOf(own), own}}},
+      Record{.cluster_id = kCluster, .served = true, .members = {{IdOf(own), own}, {0x99, 1}}},
       Record{.cluster_id = kCluster, .restored = kTime},
       Record{.cluster_id = kCluster, .restored = kTime, .served = true}};
   std::vector<Surroundings> all;
@@ -177,6 +178,13 @@ bool KeepsRunRules(int ordinal, const MemberFacts& facts, const RunDecision& dec
   const auto votes = [&](int other) {
     return around.peers.at(other).ok() && IsVoting(*around.peers.at(other));
   };
+  if (record != nullptr && !record->members.contains(IdOf(ordinal)) && facts.leader == 0)
+    return decision.step == RunStep::kWait;
+  if (record != nullptr && facts.leader != 0 &&
+      (record->members.contains(0x99) || !record->members.contains(IdOf(ordinal)))) {
+    return decision.step == (leads ? RunStep::kWait : RunStep::kGoOn) &&
+           ReasonNotToServe(NamesOf(ordinal), facts).has_value();
+  }
   switch (decision.step) {
     case RunStep::kGoOnAlone: {
       const auto cannot_vote = [](const PodState& state) {
@@ -245,6 +253,22 @@ TEST(PodTable, AMemberDoubtsItselfOnlyBesideAnotherQuorum) {
     EXPECT_FALSE(SeemsLeftOut(facts));
     EXPECT_EQ(LivingLeader(facts) != 0, peers.at(1).ok() && peers.at(1)->has_quorum);
   }
+}
+
+TEST(PodTable, AFileDoesNotReplaceBackupsUnlessTheRecordShowsThatItIsNew) {
+  StartFacts facts{
+      .around = {1, std::optional<Record>(), {}}, .restore = "/a.db", .backups = Backups::kExist};
+  EXPECT_EQ(DecideStart(NamesOf(0), facts).step, StartStep::kWait);
+  facts.around.record = Record{.served = true};
+  EXPECT_EQ(DecideStart(NamesOf(0), facts).step, StartStep::kRestore);
+}
+
+TEST(PodTable, AMemberUnderAnotherUrlSaysSoAndDoesNotServe) {
+  Names secure = NamesOf(2);
+  secure.url_prefix = "https://";
+  const MemberFacts facts{.own = Running(2, false), .view = Voters(3), .around = {3, Served(), {}}};
+  EXPECT_THAT(ReasonNotToServe(secure, facts).value_or(""), HasSubstr("knows it as http://kv-2"));
+  EXPECT_THAT(DecideRun(secure, facts).reason, HasSubstr("knows it as http://kv-2"));
 }
 
 TEST(PodTable, AbsentMembersKeepALonePodFromRestoring) {
