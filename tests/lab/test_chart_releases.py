@@ -203,6 +203,7 @@ def test_an_emptied_release_goes_back_to_a_time(new_release):
     with release.step("back to a time", 1):
         release.sh(EMPTY + INSTALL)
     assert too_late in release.lost
+    release.sh(DELETE_RECORD)  # the leader writes it again
     safe = await_backup(release)
 
     release.lose_volumes(0)

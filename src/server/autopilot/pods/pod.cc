@@ -24,8 +24,9 @@ std::string AdmissionPath(const member::MemberOptions& options) {
   return base::JoinPath(member::PathsOf(options).member_dir, "in-record");
 }
 
-MemberFacts FactsOf(member::Member& member) {
-  MemberFacts facts{.leader = member.leader(), .view = member.membership()};
+MemberFacts FactsOf(member::Member& member, const PodOptions& options) {
+  MemberFacts facts{
+      .leader = member.leader(), .view = member.membership(), .restore = options.restore};
   facts.own = {.holding = Holding::kMember,
                .cluster_id = member.cluster_id(),
                .member_id = member.id(),
@@ -99,7 +100,7 @@ absl::Status Pod::UpdateRecord(member::Member& member, const Surroundings& aroun
   const Record stored = around.record->value_or(Record());
   Record updated = stored;
   if (forgets_members) updated.members.clear();
-  updated = Updated(std::move(updated), names(), member.cluster_id(), *member.membership());
+  updated = RecordAfter(std::move(updated), names(), FactsOf(member, options_));
   if (updated == stored) return absl::OkStatus();
   return base::Annotate(release_.WriteRecord(updated),
                         fmt::format("the ConfigMap {} cannot be written", names().Record()));
@@ -130,7 +131,7 @@ absl::Status Pod::CheckNotLeftOut(const MemberFacts& facts) {
 }
 
 absl::Status Pod::TryToAdmit(member::Member& member) {
-  MemberFacts facts = FactsOf(member);
+  MemberFacts facts = FactsOf(member, options_);
   facts.around.record = release_.ReadRecord();
   if (facts.around.RecordNamesAnother(member.cluster_id()))
     return Retire(DecideRun(names(), facts), member.cluster_id());
@@ -174,7 +175,7 @@ absl::Status Pod::Admit(member::Member& member, absl::FunctionRef<absl::Status()
 }
 
 absl::Status Pod::Watch(member::Member& member) {
-  MemberFacts facts = FactsOf(member);
+  MemberFacts facts = FactsOf(member, options_);
   Publish(facts.own);
   // It has applied that before this start, and no peer may be left to tell it.
   if (!member.ready() && facts.view->removed.contains(member.id())) {
@@ -197,7 +198,7 @@ absl::Status Pod::Watch(member::Member& member) {
   if (!leads || shrinks || is_stopping) AskPeers(*facts.view, &around);
   next_look_ = clock_.Monotonic() + (shrinks || is_stopping ? kBusyLookInterval : kLookInterval);
   // Those calls may have taken seconds.
-  const MemberFacts asked_for = std::exchange(facts, FactsOf(member));
+  const MemberFacts asked_for = std::exchange(facts, FactsOf(member, options_));
   if (facts.leader != asked_for.leader || facts.view != asked_for.view) {
     next_look_ = {};
     return absl::OkStatus();

@@ -216,7 +216,9 @@ class Pod::Starter {
     RETURN_IF_ERROR(base::MakeDirectoriesDurably(files_, options_.data_dir, 0700));
     RETURN_IF_ERROR(base::Annotate(
         release_.Restore(source, /*may_be_used=*/!RemembersRestores(around), staging_),
-        fmt::format("restoring {} failed", source)));
+        fmt::format("restoring {} failed. Run no restore in the pod: if a point must be chosen, "
+                    "put its time into restore.to and delete the pods. The cause",
+                    source)));
     is_staged_ = true;
     return absl::OkStatus();
   }

@@ -13,6 +13,11 @@
 namespace pods {
 namespace {
 
+// Or a file.
+bool NamesAPoint(const std::string& restore) {
+  return restore != kRestoreLatest && restore != kRestoreNever;
+}
+
 // --- what a person can do ---
 
 std::string Kubectl(const Names& names) { return "kubectl -n " + names.in_namespace; }
@@ -28,8 +33,9 @@ std::string SurvivorCommand(const Names& names, int ordinal) {
 
 std::string LostQuorum(const Names& names, int survivor) {
   return fmt::format(
-      "a majority of the members has lost its data. To go on with that of {}, which may lack the "
-      "last writes, run: {}",
+      "a majority of the members has lost its data. That of {} lacks all writes since it last ran "
+      "with them, so backups may be newer: to restore those, delete the remaining claims and their "
+      "pods. To go on with its data, run: {}",
       names.Pod(survivor), SurvivorCommand(names, survivor));
 }
 
@@ -44,8 +50,8 @@ std::optional<std::string> Silence(const Names& names, const Surroundings& aroun
   for (const auto& [ordinal, state] : around.peers) {
     if (state.ok()) continue;
     return fmt::format(
-        "{} does not respond ({}). If it stays pending because its volume is gone for good, "
-        "delete its claim and the pod",
+        "{} does not respond ({}). If it runs with earlier values, such as without TLS, delete the "
+        "pod. Only if it stays pending because its volume is gone for good, delete its claim too",
         names.Pod(ordinal), base::Message(state.status()));
   }
   return std::nullopt;
@@ -97,9 +103,9 @@ std::optional<StartDecision> WaitForHolders(const Names& names, const StartFacts
   }
   if (unusable.empty()) return std::nullopt;
   return WaitToStart(
-      "the only data is on {}, and is damaged or not that of a present member. Save it if you need "
-      "it. To start from the backups, delete the claims and the pods of those. To run a cluster "
-      "whose volumes you have put back, run: {}",
+      "the only data is on {}, and is damaged or not that of a member in the record. If the record "
+      "or the volumes were put back, keep the volumes, and run: {}. Otherwise, to give that data "
+      "up and start from the backups, delete those claims and pods",
       fmt::join(unusable, ", "), DeleteRecordCommand(names));
 }
 
@@ -115,12 +121,13 @@ StartDecision DecideOrigin(const Names& names, const StartFacts& facts) {
         "release's Secret with another --name. One that was killed counts for a few minutes");
   }
   const Record* const record = facts.around.known_record();
-  if (facts.restore != kRestoreLatest && facts.restore != kRestoreNever) {
+  if (NamesAPoint(facts.restore)) {
     if (record != nullptr && record->served && record->restored == facts.restore) {
       return WaitToStart(
-          "the values still ask to restore {}, but the cluster that came from that has run since. "
-          "For the newest backup, take that out of the values and delete the pods. To restore the "
-          "same again, run: {} patch configmap {} -p '{{\"data\":{{\"restored\":\"\"}}}}'",
+          "the values ask to restore {}, but a cluster has run with that value, whose writes it "
+          "would undo. For the newest backup, take it out of the values and delete the pods. To "
+          "restore it all the same, run: {} patch configmap {} -p "
+          "'{{\"data\":{{\"restored\":\"\"}}}}'",
           base::GoQuote(facts.restore), Kubectl(names), names.Record());
     }
     if (IsSnapshotFile(facts.restore) && backups == Backups::kExist &&
@@ -142,8 +149,7 @@ StartDecision DecideOrigin(const Names& names, const StartFacts& facts) {
   return WaitToStart(
       "this release has had data, but its pods' volumes are empty and there are no backups. Put "
       "the volumes back, or name a snapshot file in the values and delete the pods. To start an "
-      "empty "
-      "cluster instead, run: {}",
+      "empty cluster instead, run: {}",
       DeleteRecordCommand(names));
 }
 
@@ -171,9 +177,9 @@ std::optional<std::string> Unlisted(const Names& names, const MemberFacts& facts
   if (record == nullptr || !facts.was_recorded || record->members.contains(facts.own.member_id))
     return std::nullopt;
   return fmt::format(
-      "its data is that of a member that has left the cluster, and is out of date. Start the "
-      "present members; if those have lost their data, delete this pod's claim and the pod. To run "
-      "on this data all the same, run: {}",
+      "the record does not list this member. If the record is an older copy, run: {}. Otherwise "
+      "the member has left the cluster, and its data is out of date: start the present members, or "
+      "if those have lost their data, delete this pod's claim and the pod",
       DeleteRecordCommand(names));
 }
 
@@ -203,10 +209,10 @@ RunDecision DecideWithoutLeader(const Names& names, const MemberFacts& facts) {
     const auto peer = facts.around.peers.find(names.OrdinalOf(*facts.view->Find(id)).value_or(-1));
     if (peer == facts.around.peers.end() || StateOf(names, facts, id) != nullptr) continue;
     if (peer->second->holding == Holding::kDamaged) {
-      return WaitToRun(fmt::format(
-          "there is no leader, and the data of {} is damaged. If this lasts, delete its claim and "
-          "the pod",
-          names.Pod(peer->first)));
+      return WaitToRun(
+          fmt::format("there is no leader, and the data of {} is damaged. If this lasts, delete "
+                      "its claim and the pod",
+                      names.Pod(peer->first)));
     }
     if (peer->second->holding != Holding::kFiles) ++gone;
   }
@@ -304,6 +310,11 @@ StartDecision DecideStart(const Names& names, const StartFacts& facts) {
                      names.Pod(0), Kubectl(names));
 }
 
+Record RecordAfter(Record record, const Names& names, const MemberFacts& facts) {
+  if (NamesAPoint(facts.restore)) record.restored = facts.restore;
+  return Updated(std::move(record), names, facts.own.cluster_id, *facts.view);
+}
+
 RunDecision DecideRun(const Names& names, const MemberFacts& facts) {
   const Record* const record = facts.around.known_record();
   if (facts.around.RecordNamesAnother(facts.own.cluster_id)) {
@@ -315,7 +326,7 @@ RunDecision DecideRun(const Names& names, const MemberFacts& facts) {
   if (facts.leader != facts.own.member_id || !facts.own.has_quorum) return {};
   if (auto unread = Unread(names, facts.around)) return WaitToRun(*std::move(unread));
   if (auto sign = SignOfOldData(names, facts)) return WaitToRun(*std::move(sign));
-  if (record == nullptr || *record != Updated(*record, names, facts.own.cluster_id, *facts.view))
+  if (record == nullptr || *record != RecordAfter(*record, names, facts))
     return {.step = RunStep::kUpdateRecord};
   return DecideAsLeader(names, facts);
 }

@@ -54,6 +54,7 @@ struct MemberFacts {
   cluster::Membership::ViewPtr view;
   Surroundings around;
   bool votes = true;
+  std::string restore = kRestoreLatest;
   bool was_recorded = true;  // the record has had this member
 };
 enum class RunStep : uint8_t {
@@ -70,6 +71,9 @@ struct RunDecision {
   uint64_t member = 0;
   std::string reason;  // to wait or retire
 };
+// What the member makes of `record`. A point or a file in its values then counts as used, also if
+// the cluster did not come from it: a later restore of that would undo what is written now.
+Record RecordAfter(Record record, const Names& names, const MemberFacts& facts);
 RunDecision DecideRun(const Names& names, const MemberFacts& facts);
 
 // facts.leader, or 0 if that has gone: only a voter finds that out by raft.

@@ -263,6 +263,22 @@ TEST(PodTable, AFileDoesNotReplaceBackupsUnlessTheRecordShowsThatItIsNew) {
   EXPECT_EQ(DecideStart(NamesOf(0), facts).step, StartStep::kRestore);
 }
 
+TEST(PodTable, APointThatAClusterHasRunWithIsNotRestored) {
+  const MemberFacts running{
+      .own = Running(0, true),
+      .leader = IdOf(0),
+      .view = Voters(1),
+      .around = {1, Record{.cluster_id = kCluster, .served = true, .members = {{IdOf(0), 0}}}, {}},
+      .restore = kTime};
+  EXPECT_EQ(DecideRun(NamesOf(0), running).step, RunStep::kUpdateRecord);
+  for (const Record& before : {*running.around.known_record(), Record()}) {
+    const StartFacts emptied{.around = {1, RecordAfter(before, NamesOf(0), running), {}},
+                             .restore = kTime,
+                             .backups = Backups::kExist};
+    EXPECT_THAT(DecideStart(NamesOf(0), emptied).reason, HasSubstr("has run with that value"));
+  }
+}
+
 TEST(PodTable, AMemberUnderAnotherUrlSaysSoAndDoesNotServe) {
   Names secure = NamesOf(2);
   secure.url_prefix = "https://";
