@@ -39,8 +39,8 @@ absl::Status ValidatePodFlags(const Config& config) {
   if (!config.autopilot || config.max_learners < 1)
     return absl::InvalidArgumentError("--engram-statefulset needs autopilot, and a learner");
   const std::string& restore = config.restore;
-  if (restore.empty() || (!config.backups && restore != pods::kRestoreLatest &&
-                          restore != pods::kRestoreNever && !pods::IsSnapshotFile(restore))) {
+  if (restore.empty() ||
+      (!config.backups && pods::NamesAPoint(restore) && !pods::IsSnapshotFile(restore))) {
     return base::MakeStatus(kInvalid,
                             "--engram-restore {} must be latest, never or the absolute path of a "
                             "snapshot; with --engram-backups, also a time or a revision",

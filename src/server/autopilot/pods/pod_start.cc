@@ -76,7 +76,7 @@ class Pod::Starter {
   bool IsUnlisted() {
     Surroundings around = pod_.ReadRelease();
     pod_.AskPeers({}, &around);
-    for (const replace::PeerView& view : others_.Views(UrlsWithQuorum(around))) {
+    for (const replace::PeerView& view : others_.Views(UrlsWithQuorum(names_, around))) {
       for (const cluster::Member& peer : view.cluster.members) {
         if (std::ranges::count(peer.peer_urls, view.url) == 0) continue;
         for (const std::string& url : peer.client_urls) {
@@ -132,7 +132,7 @@ class Pod::Starter {
         return std::nullopt;
       case StartStep::kJoin:
         RETURN_IF_ERROR(
-            replace::TryToJoinAsPod(*data_, UrlsWithQuorum(around), others_, &options_));
+            replace::TryToJoinAsPod(*data_, UrlsWithQuorum(names_, around), others_, &options_));
         return StartKind::kJoin;
       case StartStep::kRestore:
         RETURN_IF_ERROR(is_staged_ ? PublishRestore(around) : StageRestore(around));
@@ -178,15 +178,6 @@ class Pod::Starter {
                {"paths", moved});
     }
     return absl::OkStatus();
-  }
-
-  std::set<std::string> UrlsWithQuorum(const Surroundings& around) const {
-    std::set<std::string> urls;
-    for (const auto& [ordinal, state] : around.peers) {
-      if (state.ok() && state->has_quorum && !around.RecordNamesAnother(state->cluster_id))
-        urls.insert(names_.PeerUrl(ordinal));
-    }
-    return urls;
   }
 
   // From here on, no member of an earlier cluster is admitted.

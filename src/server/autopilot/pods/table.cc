@@ -13,11 +13,6 @@
 namespace pods {
 namespace {
 
-// Or a file.
-bool NamesAPoint(const std::string& restore) {
-  return restore != kRestoreLatest && restore != kRestoreNever;
-}
-
 // --- what a person can do ---
 
 std::string Kubectl(const Names& names) { return "kubectl -n " + names.in_namespace; }
@@ -77,13 +72,6 @@ auto Rank(int ordinal, const PodState& state) {
 template <typename... Args>
 StartDecision WaitToStart(fmt::format_string<Args...> format, Args&&... args) {
   return {.reason = fmt::format(format, std::forward<Args>(args)...)};
-}
-
-bool PeersHaveQuorum(const Surroundings& around) {
-  return std::ranges::any_of(around.peers, [&](const auto& peer) {
-    return peer.second.ok() && peer.second->has_quorum &&
-           !around.RecordNamesAnother(peer.second->cluster_id);
-  });
 }
 
 // Requires that every peer has responded.
@@ -293,6 +281,15 @@ bool IsBeyond(const Names& names, const cluster::Member& member, const Surroundi
   return replicas > 0 && names.OrdinalOf(member).value_or(0) >= replicas;
 }
 
+std::set<std::string> UrlsWithQuorum(const Names& names, const Surroundings& around) {
+  std::set<std::string> urls;
+  for (const auto& [ordinal, state] : around.peers) {
+    if (state.ok() && state->has_quorum && !around.RecordNamesAnother(state->cluster_id))
+      urls.insert(names.PeerUrl(ordinal));
+  }
+  return urls;
+}
+
 bool RemembersRestores(const Surroundings& around) {
   return around.known_record() != nullptr && !around.known_record()->is_only_begun();
 }
@@ -301,7 +298,7 @@ StartDecision DecideStart(const Names& names, const StartFacts& facts) {
   if (facts.own == Holding::kFiles) return {.step = StartStep::kStart};
   if (auto unread = Unread(names, facts.around)) return {.reason = *std::move(unread)};
   if (names.ordinal >= *facts.around.replicas) return WaitToStart("it is beyond the replicas");
-  if (PeersHaveQuorum(facts.around))
+  if (!UrlsWithQuorum(names, facts.around).empty())
     return {.step = facts.own == Holding::kRemoved ? StartStep::kMoveAside : StartStep::kJoin};
   if (auto silence = Silence(names, facts.around)) return {.reason = *std::move(silence)};
   if (auto wait = WaitForHolders(names, facts)) return *std::move(wait);

@@ -5,6 +5,7 @@
 
 #include <cstdint>
 #include <optional>
+#include <set>
 #include <string>
 
 #include "absl/status/statusor.h"
@@ -18,6 +19,10 @@ namespace pods {
 
 inline constexpr char kRestoreLatest[] = "latest";
 inline constexpr char kRestoreNever[] = "never";
+// Whether an --engram-restore names a time, a revision or a file.
+inline bool NamesAPoint(const std::string& source) {
+  return source != kRestoreLatest && source != kRestoreNever;
+}
 // Whether an --engram-restore names a snapshot file, and not a point of the backups.
 inline bool IsSnapshotFile(const std::string& source) { return source.starts_with('/'); }
 
@@ -32,6 +37,9 @@ struct Surroundings {
   const Record* known_record() const;
   bool RecordNamesAnother(uint64_t cluster_id) const;
 };
+
+// Of the peers that have a quorum, in a cluster that the record allows.
+std::set<std::string> UrlsWithQuorum(const Names& names, const Surroundings& around);
 
 struct StartFacts {
   Holding own = Holding::kNothing;  // kFiles if a member can try to start from them
