@@ -29,7 +29,7 @@ LogQueue::LogQueue(std::unique_ptr<LogOutput> output, LossNotice notice)
 
 LogQueue::~LogQueue() {
   {
-    const MutexLock lock(mutex_);
+    const std::lock_guard lock(mutex_);
     stopping_ = true;
   }
   added_.notify_one();
@@ -38,11 +38,8 @@ LogQueue::~LogQueue() {
 
 bool LogQueue::Idle() const { return lines_.empty() && !writing_; }
 
-bool LogQueue::AwaitIdle(Duration time) {
-  const auto deadline = std::chrono::steady_clock::now() + time;
-  while (!Idle() && emptied_.wait_until(mutex_, deadline) == std::cv_status::no_timeout) {
-  }
-  return Idle();
+bool LogQueue::AwaitIdle(std::unique_lock<std::mutex>& lock, Duration time) {
+  return emptied_.wait_for(lock, time, [this] { return Idle(); });
 }
 
 void LogQueue::DropOldest(size_t bytes_max) {
@@ -53,33 +50,35 @@ void LogQueue::DropOldest(size_t bytes_max) {
 }
 
 bool LogQueue::Write(std::string_view line, LogLevel level) {
-  const MutexLock lock(mutex_);
+  std::unique_lock lock(mutex_);
   const bool behind = !Idle();
   lines_.push_back({std::string(line), level});
   bytes_ += line.size();
   DropOldest(kBytesMax);
+  lock.unlock();
   added_.notify_one();
+  lock.lock();
   // Only the output's delay counts, not that of a thread that waits for a CPU.
-  while (!behind && !AwaitIdle(kWritePatience) && !writing_) {
+  while (!behind && !AwaitIdle(lock, kWritePatience) && !writing_) {
   }
   return true;
 }
 
 bool LogQueue::Flush() {
-  const MutexLock lock(mutex_);
-  if (!AwaitIdle(kFlushAllTime)) DropOldest(0);
-  return AwaitIdle(kFlushLastTime) && last_was_written_;
+  std::unique_lock lock(mutex_);
+  if (!AwaitIdle(lock, kFlushAllTime)) DropOldest(0);
+  return AwaitIdle(lock, kFlushLastTime) && last_was_written_;
 }
 
 uint64_t LogQueue::lost_lines() const {
-  const MutexLock lock(mutex_);
+  const std::lock_guard lock(mutex_);
   return lost_;
 }
 
 void LogQueue::Run() {
-  const MutexLock lock(mutex_);
+  std::unique_lock lock(mutex_);
   for (;;) {
-    while (lines_.empty() && !stopping_) added_.wait(mutex_);
+    while (lines_.empty() && !stopping_) added_.wait(lock);
     if (lines_.empty()) return;
     const Line line = std::move(lines_.front());
     lines_.pop_front();
@@ -87,16 +86,19 @@ void LogQueue::Run() {
     const uint64_t missed = lost_ - reported_;
     writing_ = true;
 
-    mutex_.unlock();
+    lock.unlock();
     const bool noticed = missed > 0 && output_->Write(notice_(missed), LogLevel::kWarn);
     const bool written = output_->Write(line.text, line.level);
-    mutex_.lock();
+    lock.lock();
 
     writing_ = false;
     last_was_written_ = written;
     if (noticed) reported_ += missed;
     if (!written) ++lost_;
-    if (lines_.empty()) emptied_.notify_all();
+    if (!lines_.empty()) continue;
+    lock.unlock();
+    emptied_.notify_all();
+    lock.lock();
   }
 }
 

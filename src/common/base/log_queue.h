@@ -6,12 +6,12 @@
 #include <deque>
 #include <functional>
 #include <memory>
+#include <mutex>
 #include <string>
 #include <thread>
 
 #include "base/clock.h"
 #include "base/log_output.h"
-#include "base/mutex.h"
 
 namespace base {
 
@@ -48,23 +48,25 @@ class LogQueue final : public LogOutput {
   };
 
   void Run();
-  // Never drops the newest line.
-  void DropOldest(size_t bytes_max) ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
-  bool Idle() const ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
-  bool AwaitIdle(Duration time) ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
+  // With mutex_ held.
+  void DropOldest(size_t bytes_max);  // never the newest line
+  bool Idle() const;
+  bool AwaitIdle(std::unique_lock<std::mutex>& lock, Duration time);
 
   const std::unique_ptr<LogOutput> output_;
   const LossNotice notice_;
-  mutable Mutex mutex_;
-  std::condition_variable_any added_;
-  std::condition_variable_any emptied_;
-  std::deque<Line> lines_ ABSL_GUARDED_BY(mutex_);
-  size_t bytes_ ABSL_GUARDED_BY(mutex_) = 0;  // of lines_
-  bool writing_ ABSL_GUARDED_BY(mutex_) = false;
-  bool last_was_written_ ABSL_GUARDED_BY(mutex_) = true;
-  uint64_t lost_ ABSL_GUARDED_BY(mutex_) = 0;
-  uint64_t reported_ ABSL_GUARDED_BY(mutex_) = 0;  // of lost_
-  bool stopping_ ABSL_GUARDED_BY(mutex_) = false;
+  // A thread that is woken while a lock is held blocks on it at once, which costs two more thread
+  // switches. So these are notified without one, which std::condition_variable_any cannot do.
+  std::condition_variable added_;
+  std::condition_variable emptied_;
+  mutable std::mutex mutex_;  // guards what follows
+  std::deque<Line> lines_;
+  size_t bytes_ = 0;  // of lines_
+  bool writing_ = false;
+  bool last_was_written_ = true;
+  uint64_t lost_ = 0;
+  uint64_t reported_ = 0;  // of lost_
+  bool stopping_ = false;
   std::thread thread_;
 };
 
