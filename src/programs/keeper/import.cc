@@ -5,6 +5,7 @@
 
 #include <limits>
 
+#include "base/large_buffers.h"
 #include "commands.h"
 
 namespace keeper {
@@ -31,6 +32,7 @@ std::string ImportText(const ops::ImportResult& result) {
 }
 
 int RunImport(const Invocation& invocation) {
+  base::ReuseLargeBuffers();
   Session session;
   const int opened = Open(invocation, &session, std::numeric_limits<size_t>::max());
   if (opened != kOk) return opened;

@@ -57,6 +57,17 @@ def test_of_files_with_one_time_the_highest_revision_is_latest(r):
     assert r.keeper.restore("latest", "restored", "prod-imported")[1]["revision"] == revision
 
 
+def test_a_duplicate_is_known_by_its_bytes_whatever_its_time(r):
+    first, second = snapshot(r, "a")[0], snapshot(r, "b")[0]
+    path = r.folder / "file"
+    for content, day, new in ((first, 1, True), (first, 1, False), (gzip.compress(first), 2, False), (second, 1, True)):
+        path.write_bytes(content)
+        os.utime(path, (1767225600 + day * 86400,) * 2)
+        assert [i["new"] for i in r.keeper.json("import", str(path))] == [new]
+    assert len(r.keeper.objects(kind="fulls")) == 2
+    r.keeper.leaves_nothing_readable()
+
+
 def test_an_import_is_bumped_above_the_clusters_own_backups(r):
     snapshot(r, "old")
     r.keeper.ok("import", str(r.folder / "saved"))

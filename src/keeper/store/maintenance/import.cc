@@ -10,7 +10,7 @@
 #include <utility>
 #include <vector>
 
-#include "base/background_consumer.h"
+#include "absl/functional/function_ref.h"
 #include "base/bulk_writer.h"
 #include "base/bytes.h"
 #include "base/check.h"
@@ -51,26 +51,21 @@ absl::Status UnpackEntry(archive* reader, vault::Sink& out) {
   return absl::InvalidArgumentError("is larger than 128 GiB");
 }
 
-// Writes a snapshot to a scratch file. One pass beside that gives both of its digests.
+// Writes a snapshot to a scratch file, to be examined, and passes it on to be sealed. Does not
+// finish `sealing`.
 class ImportedCopy final : public vault::Sink {
  public:
-  explicit ImportedCopy(base::File& file) : writer_(file, base::Durability::kScratch) {}
+  ImportedCopy(base::File& file, vault::Sink& sealing)
+      : writer_(file, base::Durability::kScratch), sealing_(sealing) {}
   absl::Status Write(std::string_view data) override {
-    hasher_.Write(data);
+    RETURN_IF_ERROR(sealing_.Write(data));
     return writer_.Write(data);
   }
-  absl::Status Finish() override {
-    hasher_.Finish();
-    digests_ = stream_.Finish();
-    return writer_.Flush();
-  }
-  const base::TrailingDigest::Result& digests() const { return digests_; }
+  absl::Status Finish() override { return writer_.Flush(); }
 
  private:
   base::BulkWriter writer_;
-  base::TrailingDigest stream_;
-  base::TrailingDigest::Result digests_;
-  base::BackgroundConsumer hasher_{[this](std::string_view bytes) { stream_.Update(bytes); }};
+  vault::Sink& sealing_;
 };
 
 // Writes the one file that `path` is or holds.
@@ -128,17 +123,24 @@ catalog::Object ImportedObject(const ledger::Place& place, const capture::Examin
   return object;
 }
 
-const catalog::Object* FindImported(const catalog::Inventory& known,
-                                    const catalog::Timeline& timeline,
-                                    const config::Cluster& cluster) {
+// The snapshot that every store has intact and that `is_wanted`; null if there is none.
+const catalog::Object* FindImported(const catalog::Inventory& known, const config::Cluster& cluster,
+                                    absl::FunctionRef<bool(const catalog::Object&)> is_wanted) {
   for (const catalog::Object& object : known.objects) {
-    if (object.timeline != timeline || object.kind != catalog::Kind::kFull) continue;
+    if (object.kind != catalog::Kind::kFull || !is_wanted(object)) continue;
     const auto has = [&](const std::string& store) {
       return object.stores.contains(store) && !object.damaged.contains(store);
     };
     if (object.Available() && std::ranges::all_of(cluster.stores, has)) return &object;
   }
   return nullptr;
+}
+
+const catalog::Object* FindImported(const catalog::Inventory& known, const config::Cluster& cluster,
+                                    const base::Digest& plain_sha256) {
+  const std::string hex = base::DigestToHex(plain_sha256);
+  return FindImported(known, cluster,
+                      [&](const catalog::Object& object) { return object.plain_sha256 == hex; });
 }
 
 }  // namespace
@@ -172,24 +174,39 @@ absl::StatusOr<ImportResult> ImportSnapshot(repository::Environment env,
                                             const std::string& path, catalog::Time taken_at,
                                             base::Duration timeout) {
   ASSIGN_OR_RETURN(const repository::WriterKeys keys, repository::LoadWriterKeys(env, config));
+  // A file with the time of an earlier import is most likely that one, and not worth compressing.
+  const auto has_same_time = [&](const catalog::Object& o) { return o.last_seen.to == taken_at; };
+  if (FindImported(known, cluster, has_same_time) != nullptr) {
+    vault::NullSink nowhere;
+    vault::HashingSink hashing(nowhere);
+    RETURN_IF_ERROR(UnpackSnapshot(path, hashing));
+    if (const catalog::Object* earlier = FindImported(known, cluster, hashing.digest()))
+      return ImportResult{.object = *earlier, .is_new = false};
+  }
+
   ASSIGN_OR_RETURN(const auto scratch, ScratchFolder::Make(env, config.state_dir));
   const std::string plain_path = base::JoinPath(scratch->path(), "snapshot.db");
-  ASSIGN_OR_RETURN(const auto plain, env.files.Open(plain_path, {.write = true, .create = true}));
-  ImportedCopy copy(*plain);
-  RETURN_IF_ERROR(UnpackSnapshot(path, copy));
+  const std::string sealed_path = base::JoinPath(scratch->path(), "sealed");
+  const auto fill = [&](vault::Sink& sealing) -> absl::Status {
+    ASSIGN_OR_RETURN(const auto plain, env.files.Open(plain_path, {.write = true, .create = true}));
+    ImportedCopy copy(*plain, sealing);
+    return UnpackSnapshot(path, copy);
+  };
+  ASSIGN_OR_RETURN(const vault::Sealed sealed,
+                   capture::SealFile(env.files, env.random, sealed_path,
+                                     vault::ForSnapshot(keys.seal, base::UsableCpus()), fill));
+  if (const catalog::Object* earlier = FindImported(known, cluster, sealed.plain_sha256))
+    return ImportResult{.object = *earlier, .is_new = false};
   const auto examined = capture::Examine(env.files, env.clock, plain_path,
-                                         {.digest_was_checked = copy.digests().matches});
+                                         {.digest_was_checked = sealed.ends_with_its_digest});
   RETURN_IF_ERROR(base::Annotate(examined.status(), "not a whole etcd snapshot"));
 
   // A writer of its own, whose log and spool end with this call: the file remains if it fails.
   const ledger::Place place{
       .cluster = ImportedName(cluster.name),
-      .timeline = {.cluster_id = base::LoadBe64(base::DigestBytes(copy.digests().whole).data()),
+      .timeline = {.cluster_id = base::LoadBe64(base::DigestBytes(sealed.plain_sha256).data()),
                    .number = examined->bounds.revision},
       .writer = fmt::format("{:016x}", env.random.Next())};
-  if (const catalog::Object* earlier = FindImported(known, place.timeline, cluster)) {
-    return ImportResult{.object = *earlier, .is_new = false};
-  }
   std::vector<depot::NamedStore> stores;
   for (const repository::OpenedStore& store :
        repository::Repository::Of(env, config, cluster).Connect()) {
@@ -211,17 +228,11 @@ absl::StatusOr<ImportResult> ImportSnapshot(repository::Environment env,
 
   catalog::Object object =
       ImportedObject(place, *examined, taken_at, env.clock.Wall(), !keys.seal.recipients.empty());
-  const std::string sealed_path = depot->NewPath(object.name);
-  ASSIGN_OR_RETURN(const uint64_t bytes, plain->Size());
-  const auto fill = [&](vault::Sink& sink) {
-    vault::FileSource source(*plain, 0, bytes);
-    return vault::Copy(source, sink).status();
-  };
-  ASSIGN_OR_RETURN(const vault::Sealed sealed,
-                   capture::SealFile(env.files, env.random, sealed_path,
-                                     vault::ForSnapshot(keys.seal, base::UsableCpus()), fill));
   capture::SetSealed(sealed, &object);
-  RETURN_IF_ERROR(depot->Submit(object, sealed_path));
+  const std::string spooled_path = depot->NewPath(object.name);
+  RETURN_IF_ERROR(env.files.Rename(sealed_path, spooled_path));
+  RETURN_IF_ERROR(depot->Submit(object, spooled_path));
+  RETURN_IF_ERROR(env.files.Remove(plain_path));  // beside the upload: freeing it takes time
   RETURN_IF_ERROR(depot->WaitStored(object.name, 0, timeout));
   depot->SignHeads();
   return ImportResult{.object = std::move(object)};
