@@ -104,6 +104,37 @@ TEST_F(RestoreTest, ADamagedCopyIsNamedAndTheOtherOneServes) {
   EXPECT_THAT(*files_.List("/out"), IsEmpty());
 }
 
+TEST_F(RestoreTest, AFirstCopyBetweenDirectoriesWritesNoScratchFile) {
+  catalog::Object& full = inventory_.objects[0];
+  ASSERT_OK(b_->Delete(full.name, Soon()));
+  full.stores.erase("b");
+  ASSERT_OK(base::MakeDirectories(files_, "/heal/object", 0700));  // no file can have that name
+  ASSERT_OK_AND_ASSIGN(const repository::HealResult result, Healed());
+  EXPECT_EQ(result.copied, 1u);
+  EXPECT_THAT(result.failed, IsEmpty());
+  EXPECT_OK(ledger::CheckCopy(base::SystemClock(), {"b", b_}, full, true));
+}
+
+TEST_F(RestoreTest, AFirstCopyComesFromTheNextStoreIfItsSourceIsDamaged) {
+  const catalog::Object& full = inventory_.objects[0];
+  const ledger::ReadableStore empty{"c", NewStore(3)};
+  const auto copy = [&] {
+    return repository::Heal(files_, base::SystemClock(), {.objects = {full}},
+                            {{"a", a_}, {"b", b_}, empty}, false, "/heal");
+  };
+  ASSERT_OK(a_->DamageObject(full.name, 1000, Soon()));
+  ASSERT_OK_AND_ASSIGN(const repository::HealResult from_next, copy());
+  EXPECT_THAT(from_next.failed, IsEmpty());
+  EXPECT_OK(ledger::CheckCopy(base::SystemClock(), empty, full, true));
+
+  ASSERT_OK(empty.store->Delete(full.name, Soon()));
+  ASSERT_OK(b_->DamageObject(full.name, 2000, Soon()));
+  ASSERT_OK_AND_ASSIGN(const repository::HealResult from_none, copy());
+  ASSERT_EQ(from_none.failed.size(), 1u);
+  EXPECT_THAT(from_none.failed[0].why, StatusIs(absl::StatusCode::kDataLoss));
+  EXPECT_THAT(empty.store->Stat(full.name, Soon()), StatusIs(absl::StatusCode::kNotFound));
+}
+
 // --- what lies in a container ---
 
 TEST_F(RestoreTest, SegmentsAreReadOutOfContainers) {

@@ -7,11 +7,13 @@
 #include <set>
 #include <utility>
 
+#include "base/mutex.h"
 #include "base/sha256.h"
 #include "base/status.h"
 #include "catalog/rollup.h"
 #include "ledger/removal.h"
 #include "ledger/sidecars.h"
+#include "stores/object_source.h"
 #include "vault/stream.h"
 
 namespace repository {
@@ -68,6 +70,48 @@ void RecheckDamage(base::Clock& clock, const std::vector<ledger::ReadableStore>&
 }
 
 namespace {
+
+// One store's copy of an object as the content for another. It is cheap only if read in order.
+class CopyContent final : public stores::Content {
+ public:
+  CopyContent(stores::Store& store, catalog::Extent extent, uint64_t bytes,
+              const base::Digest& sha256, const stores::Deadline& deadline)
+      : store_(store),
+        extent_(std::move(extent)),
+        bytes_(bytes),
+        sha256_(sha256),
+        deadline_(deadline) {}
+  uint64_t bytes() const override { return bytes_; }
+  const base::Digest& sha256() const override { return sha256_; }
+  absl::StatusOr<size_t> ReadAt(uint64_t offset, char* out, size_t n) const override {
+    if (offset >= bytes_) return 0;
+    const base::MutexLock lock(mutex_);
+    if (!source_.has_value() || offset != next_offset_) {
+      source_.emplace(store_, extent_.name, bytes_ - offset, deadline_,
+                      stores::ReadAhead::kRequestBytesMax, extent_.offset + offset);
+    }
+    const absl::StatusOr<size_t> got = vault::ReadFully(*source_, out, n);
+    // The store that reads this must not take the other one's error for its own.
+    if (!got.ok()) return absl::DataLossError(got.status().message());
+    next_offset_ = offset + *got;
+    return got;
+  }
+
+ private:
+  stores::Store& store_;
+  const catalog::Extent extent_;
+  const uint64_t bytes_;
+  const base::Digest sha256_;
+  const stores::Deadline deadline_;
+  mutable base::Mutex mutex_;
+  mutable std::optional<stores::ObjectSource> source_ ABSL_GUARDED_BY(mutex_);
+  mutable uint64_t next_offset_ ABSL_GUARDED_BY(mutex_) = 0;
+};
+
+// Whether the store had a copy, which is damaged or missing.
+bool WasIn(const catalog::Object& object, const ledger::ReadableStore& store) {
+  return object.stores.contains(store.name) || object.damaged.contains(store.name);
+}
 
 class Healer {
  public:
@@ -138,12 +182,35 @@ class Healer {
     for (const ledger::ReadableStore& store : stores_) {
       if (object.held.contains(store.name)) whole.push_back(&store);
     }
+    std::erase_if(lacking, [&](const ledger::ReadableStore* store) {
+      if (whole.empty() || !CopyDirectly(object, *whole.front(), *store)) return false;
+      Conclude(object, *store, absl::OkStatus(), whole.front()->name);
+      return true;
+    });
+    if (lacking.empty()) return absl::OkStatus();
     ASSIGN_OR_RETURN(const auto file,
                      files_.Open(path_, {.write = true, .create = true, .truncate = true}));
     std::string from;
     const absl::Status got = Get(object, whole, *file, &from);
-    for (const ledger::ReadableStore* store : lacking) Bring(object, *store, got, *file, from);
+    for (const ledger::ReadableStore* store : lacking)
+      Conclude(object, *store, got.ok() ? Write(*store, object, *file) : got, from);
     return absl::OkStatus();
+  }
+
+  // Put refuses bytes with another digest, so a first copy between two directories needs no scratch
+  // file. A bucket's Put reads its content more than once, and a damaged copy is deleted only when
+  // an intact one is at hand. After a failure the caller goes through that file, which tries every
+  // source and reports what is wrong.
+  bool CopyDirectly(const catalog::Object& object, const ledger::ReadableStore& from,
+                    const ledger::ReadableStore& to) {
+    const absl::StatusOr<base::Digest> digest = ledger::StoredDigest(object);
+    if (!digest.ok() || WasIn(object, to) || from.store->traits().remote ||
+        to.store->traits().remote)
+      return false;
+    const stores::Deadline deadline = DeadlineFor(clock_, object);
+    const CopyContent content(*from.store, object.In(from.name), object.stored_bytes, *digest,
+                              deadline);
+    return to.store->Put(object.name, content, deadline).ok();
   }
 
   absl::Status Get(const catalog::Object& object,
@@ -179,24 +246,24 @@ class Healer {
   }
 
   absl::Status Write(const ledger::ReadableStore& to, const catalog::Object& object,
-                     const base::File& file, bool replaces) {
+                     const base::File& file) {
     ASSIGN_OR_RETURN(const base::Digest digest, ledger::StoredDigest(object));
     const stores::FileContent content(file, object.stored_bytes, digest);
     const stores::Deadline deadline = DeadlineFor(clock_, object);
-    RETURN_IF_ERROR(replaces ? ledger::Remove(*to.store, object.name,
-                                              ledger::evidence::Rewritten{content}, deadline)
-                             : to.store->Put(object.name, content, deadline));
-    return ledger::CheckCopy(clock_, to, object, true);
+    if (!WasIn(object, to)) return to.store->Put(object.name, content, deadline);
+    return ledger::Remove(*to.store, object.name, ledger::evidence::Rewritten{content}, deadline);
   }
 
-  void Bring(const catalog::Object& object, const ledger::ReadableStore& store,
-             const absl::Status& got, const base::File& file, const std::string& from) {
-    const bool replaces = object.stores.contains(store.name) || object.damaged.contains(store.name);
-    const absl::Status put = got.ok() ? Write(store, object, file, replaces) : got;
-    if (!put.ok()) {
-      result_.failed.push_back({object.name, store.name, put});
+  // Reads back what was written, and records the result.
+  void Conclude(const catalog::Object& object, const ledger::ReadableStore& store,
+                const absl::Status& written, const std::string& from) {
+    const absl::Status copy =
+        written.ok() ? ledger::CheckCopy(clock_, store, object, true) : written;
+    if (!copy.ok()) {
+      result_.failed.push_back({object.name, store.name, copy});
       return;
     }
+    const bool replaces = WasIn(object, store);
     NoteWhole(object, store);
     ++result_.copied;
     result_.healed += replaces;
