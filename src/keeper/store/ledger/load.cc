@@ -3,6 +3,7 @@
 #include <fmt/format.h>
 
 #include <algorithm>
+#include <future>
 #include <map>
 #include <optional>
 #include <utility>
@@ -69,6 +70,7 @@ class Loader {
 
   absl::StatusOr<Catalog> Run() {
     for (size_t store = 0; store < stores_.size(); ++store) stores_[store].failure = List(store);
+    for (const auto& [folder, log] : logs_) ExpectHeads(log);
     for (const auto& [folder, log] : logs_) TrustKeysOf(log);
     const std::vector<std::string> unusable = RestoreCheckpoint();
     ExpectLogs();
@@ -116,6 +118,10 @@ class Loader {
 
   absl::Status List(size_t number) {
     ListedStore& store = stores_[number];
+    // Beside the listing, where that saves a round trip.
+    const bool early = store.store->traits().parallel_calls > 1;
+    auto reading_id = std::async(early ? std::launch::async : std::launch::deferred,
+                                 [&] { return ReadStoreId(*store.store, cluster_, Soon()); });
     std::optional<Place> place;
     std::string folder, inside, log, decisions;  // of `place`
     RETURN_IF_ERROR(ListAll(*store.store, cluster_ + "/", Deadlines(), [&](const auto& object) {
@@ -131,11 +137,7 @@ class Loader {
       }
       if (place.has_value() && object.name.starts_with(log)) {
         FoundCopy& copy = CopyOf(*place, number);
-        const std::optional<SeqRange> range = ChunkRange(object.name);
-        if (range.has_value()) copy.chunks.push_back(object);
-        if (!range.has_value()) store.store->ExpectObject(object.name, kHeadBytesMax);
-        if (range.has_value() && range->first == 1)
-          store.store->ExpectObject(object.name, object.bytes);
+        if (ChunkRange(object.name).has_value()) copy.chunks.push_back(object);
         return copy.objects.push_back(object.name);
       }
       store.listing.Add(object);
@@ -152,7 +154,9 @@ class Loader {
       }
     }));
     if (!store.listing.Has(StoreIdName(cluster_))) return absl::OkStatus();
-    const absl::StatusOr<std::string> id = ReadStoreId(*store.store, cluster_, Soon());
+    absl::StatusOr<std::string> id = reading_id.get();
+    // It may have been written between the two requests.
+    if (early && absl::IsNotFound(id.status())) id = ReadStoreId(*store.store, cluster_, Soon());
     if (id.ok()) catalog_.store_ids[store.name] = *id;
     const bool of_the_store = StoreFailed(id.status()) && !absl::IsPermissionDenied(id.status());
     return of_the_store ? id.status() : absl::OkStatus();
@@ -326,6 +330,22 @@ class Loader {
                                                                   copy.objects.end());
       }
       logs_.erase(log);
+    }
+  }
+
+  // The first chunk comes before them only where it is peeked at. Otherwise it is read after them,
+  // and would cost a round trip of its own.
+  void ExpectHeads(const FoundLog& log) {
+    const bool peeks = logs_.size() > 1 || options_.trust_any_signer;
+    for (const FoundCopy& copy : log.copies) {
+      stores::ReadAhead& store = *stores_[copy.store].store;
+      for (const stores::ObjectInfo& chunk : copy.chunks) {
+        if (peeks && ChunkRange(chunk.name).value_or(SeqRange()).first == 1)
+          store.ExpectObject(chunk.name, chunk.bytes);
+      }
+      for (const std::string& name : copy.objects) {
+        if (!ChunkRange(name).has_value()) store.ExpectObject(name, kHeadBytesMax);
+      }
     }
   }
 

@@ -148,9 +148,12 @@ ReadAhead::Response ReadAhead::Await(std::string_view name, uint64_t* offset, ui
   const auto lies_within = [&](uint64_t bytes) {
     return start <= bytes && (length == kToTheEnd ? request.whole : length <= bytes - start);
   };
-  if (!lies_within(request.bytes)) return nullptr;
+  const bool serves = lies_within(request.bytes);
+  // No part tells the size of a large object, but whoever asks for that will read it next.
+  const bool asks_for_all = request.part && *offset == 0 && length == kToTheEnd;
+  if (serves || asks_for_all) StartFrom(index, deadline.Left(clock_));
+  if (!serves) return nullptr;
 
-  StartFrom(index, deadline.Left(clock_));
   while (request.started && request.response == nullptr && !deadline.Cancelled()) {
     responded_.wait_for(lock, std::chrono::milliseconds(100));
   }

@@ -82,6 +82,16 @@ TEST_F(ReadAheadTest, ALargeObjectComesInPartsThatAreRequestedAhead) {
   EXPECT_EQ(store_->gets, kAhead + 3);
 }
 
+TEST_F(ReadAheadTest, AskingForTheSizeOfALargeObjectRequestsItsParts) {
+  const uint64_t bytes = 3 * ReadAhead::kPartBytes;
+  Put("a", std::string(bytes, 'x'));
+  ahead_.ExpectObject("a", bytes);
+  EXPECT_THAT(ahead_.Stat("a", Later()), base::IsOkAndHolds(bytes));
+  while (store_->gets < 3) std::this_thread::yield();
+  ASSERT_OK(Read(ahead_, "a", 0, ReadAhead::kPartBytes).status());
+  EXPECT_EQ(store_->gets, 3);
+}
+
 TEST_F(ReadAheadTest, AFailureIsReportedOnceAndNotRemembered) {
   Put("a", "x");
   ahead_.ExpectObject("a", 1);
