@@ -25,7 +25,8 @@ class RestoreTest : public StoredBackupTest {
     EXPECT_OK(found.status());
     return std::get<catalog::RestorePoint>(*found);
   }
-  absl::StatusOr<Report> RunTo(catalog::Target target, Options options = {.data_dir = "/out/m"}) {
+  absl::StatusOr<Report> RunTo(catalog::Target target,
+                               const Options& options = {.data_dir = "/out/m"}) {
     repository::Fetcher fetcher = NewFetcher();
     const Plan plan =
         MakePlan(inventory_, Point(target), std::chrono::minutes(1), base::Duration(0));
