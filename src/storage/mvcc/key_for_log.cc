@@ -1,7 +1,5 @@
 #include "mvcc/key_for_log.h"
 
-#include "base/bytes.h"
-#include "base/sha256.h"
 #include "mvcc/usage_table.h"
 
 namespace mvcc {
@@ -12,9 +10,7 @@ bool MayLogKey(std::string_view key) {
 }
 
 std::string KeyForLog(std::string_view key) {
-  if (MayLogKey(key)) return std::string(key);
-  const base::Digest digest = base::Sha256(key);
-  return "sha256:" + base::ToHex(base::DigestBytes(digest).substr(0, 4));
+  return std::string(MayLogKey(key) ? key : "(other)");
 }
 
 }  // namespace mvcc

@@ -9,7 +9,7 @@ namespace mvcc {
 
 // True for the keys of Kubernetes, and for the bounds of ranges that reveal no name.
 bool MayLogKey(std::string_view key);
-// Returns the key if it may be logged, or else "sha256:" and the first 8 hex digits of its digest.
+// Returns the key if it may be logged, or else "(other)".
 std::string KeyForLog(std::string_view key);
 
 }  // namespace mvcc

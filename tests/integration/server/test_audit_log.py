@@ -1,7 +1,6 @@
 """The log says who took a snapshot, deleted a range, compacted, or changed alarms, members or auth."""
 import contextlib
 import http.client
-import hashlib
 import json
 import subprocess
 
@@ -17,10 +16,6 @@ def records(node, count):
         found = [json.loads(line) for line in node.output().splitlines(keepends=True) if '"logger":"audit"' in line and line.endswith("\n")]
         return found if len(found) >= count else None
     return wait_for(f"{count} audit records", read)
-
-
-def digest(key):
-    return "sha256:" + hashlib.sha256(key.encode()).hexdigest()[:8]
 
 
 def test_each_privileged_call_names_its_caller_and_no_secret(cluster):
@@ -46,16 +41,16 @@ def test_each_privileged_call_names_its_caller_and_no_secret(cluster):
     root.ok("auth/user/changepw", {"name": "root", "password": "another-secret"})
 
     expected = [
-        {"msg": "delete range", "user": "alice", "key": digest("a/"), "range-end": digest("a0"), "revision-before": int(revision), "result": "OK"},
+        {"msg": "delete range", "user": "alice", "key": "(other)", "range-end": "(other)", "revision-before": int(revision), "result": "OK"},
         {"msg": "delete range", "user": "alice", "level": "warn", "result": "PERMISSION_DENIED"},
-        {"msg": "delete range in a txn", "keys": [digest("c\n")], "range-ends": ["d"]},
+        {"msg": "delete range in a txn", "keys": ["(other)"], "range-ends": ["d"]},
         {"msg": "compact", "compact-revision": int(revision)},
         {"msg": "snapshot", "result": "STARTED"}, {"msg": "snapshot"},
         {"msg": "defragment", "result": "STARTED"}, {"msg": "defragment"},
         {"msg": "change alarm", "action": "DEACTIVATE", "member-id": "ff", "alarm": "NOSPACE"},
         {"msg": "add member", "peer-urls": ["http://127.0.0.1:1"], "learner": True},
         {"msg": "remove member", "member-id": f"{int(learner):x}"},
-        {"msg": "grant permission", "role-name": "alice", "permission": "WRITE", "key": digest("x-session"), "range-end": digest("y-session")},
+        {"msg": "grant permission", "role-name": "alice", "permission": "WRITE", "key": "(other)", "range-end": "(other)"},
         {"msg": "change password", "user-name": "root"},
     ]
     for record, fields in zip(records(member, before + len(expected))[before:], expected, strict=True):
