@@ -8,7 +8,9 @@
 #include "base/progress.h"
 #include "base/status.h"
 #include "bolt/check.h"
+#include "bolt/damage.h"
 #include "bolt/db.h"
+#include "mvcc/damage.h"
 #include "snapshot/live_records.h"
 #include "snapshot/page_releaser.h"
 #include "snapshot/records.h"
@@ -48,6 +50,22 @@ absl::Status CheckPages(const bolt::ReadTx& tx, PageReleaser* releaser) {
       fmt::format("snapshot file integrity check failed. {} errors found.", report.findings_count);
   for (const std::string& finding : report.findings) text += "\n" + finding;
   return absl::DataLossError(text);
+}
+
+// A member verifies each page that it puts into a snapshot, so a SHA-256 covers the checksums.
+absl::Status CheckSums(base::Files& files, const OpenedDb& opened) {
+  const bolt::ReadTx& tx = *opened.tx;
+  if (opened.has_trailer || !tx.meta().digest.has_value()) return absl::OkStatus();
+  if (const auto page = bolt::DamagedMetaPage(tx.source())) {
+    return base::MakeStatus(absl::StatusCode::kDataLoss,
+                            "{}: meta page {} is damaged, so the last commit may be missing",
+                            tx.path(), *page);
+  }
+  const bolt::Audit audit =
+      bolt::AuditPages(tx.source(), tx.meta(), files, mvcc::ChecksumFileOf(tx.path()));
+  if (!audit.damaged) return absl::OkStatus();
+  return base::MakeStatus(absl::StatusCode::kDataLoss, "{}: {}", tx.path(),
+                          bolt::DamageText(tx.source(), audit, mvcc::DescribePage));
 }
 
 using ReadChecked = absl::FunctionRef<absl::Status(const bolt::ReadTx&)>;
@@ -117,6 +135,7 @@ absl::StatusOr<Summary> Inspect(base::Files& files, base::Clock& clock, const st
   absl::StatusOr<Summary> summary;
   const auto read = [&](const bolt::ReadTx& tx) { return (summary = Summarize(tx)).status(); };
   ASSIGN_OR_RETURN(const OpenedDb opened, OpenAndCheck(files, clock, path, options, nullptr, read));
+  RETURN_IF_ERROR(CheckSums(files, opened));
   summary->has_trailer = opened.has_trailer;
   return summary;
 }
@@ -160,7 +179,8 @@ absl::StatusOr<HashKv> HashKvOffline(base::Files& files, base::Clock& clock,
   const auto read = [&](const bolt::ReadTx& tx) {
     return (hash = HashKvOf(tx, revision)).status();
   };
-  RETURN_IF_ERROR(OpenAndCheck(files, clock, path, options, nullptr, read).status());
+  ASSIGN_OR_RETURN(const OpenedDb opened, OpenAndCheck(files, clock, path, options, nullptr, read));
+  RETURN_IF_ERROR(CheckSums(files, opened));
   return hash;
 }
 

@@ -298,6 +298,22 @@ def test_the_offline_tools_give_damage_no_new_checksum(member: Node, tmp_path: P
     assert forced.returncode == 0 and "restoring damaged data" in forced.stderr and "key-050" in forced.stderr
 
 
+@pytest.mark.parametrize("place", ["value", "meta"])
+def test_status_and_hashkv_refuse_a_damaged_db_file(member: Node, tmp_path: Path, place: str) -> None:
+    fill(member).stop()
+    commands = (["snapshot", "status"], ["hashkv"])
+    assert all(run("engramutl", *command, member.db).returncode == 0 for command in commands)
+    if place == "value":
+        finding = f"page {flip_value(member, 'key-050')} {MISMATCH}"
+    else:
+        flip(member.db, 40)
+        finding = "meta page 0 is damaged"
+    for db in (member.db, shutil.copy(member.db, tmp_path / "without-its-checksum-file")):
+        for command in commands:
+            refused = run("engramutl", *command, db)
+            assert (refused.returncode, refused.stdout) == (1, "") and finding in refused.stderr
+
+
 @pytest.mark.parametrize("place", ["key-050", "key-129", "root", "branch"])
 def test_a_lone_member_starts_on_what_is_left(member: Node, place: str) -> None:
     revision = int(fill(member).status()["header"]["revision"])
