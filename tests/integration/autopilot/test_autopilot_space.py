@@ -12,6 +12,7 @@ from typing import Any
 import pytest
 from auth_testing import FAST, Caller
 from engram_testing import BIN, b64, wait_for
+from raw_grpc import field
 from server_testing import Stream, server_program
 
 from harness.cluster import Cluster, Node
@@ -101,6 +102,21 @@ def test_a_runaway_is_refused_beside_a_large_steady_prefix(new_member: NewMember
     wait_for("the refusal to end", lambda: admitted(node, runaway + "ns/again", "v"))
     assert not refused(node)
     assert not node.says("raising alarm")
+
+
+def test_a_restart_gives_a_runaway_no_new_share(new_member: NewMember) -> None:
+    node = new_member(args=AUTOPILOT + QUICK)
+    runaway, saved = "/registry/widgets/", Path(node.data_dir, "member/growth")
+    revision = node.put("/registry/pods/ns/a", "v")["header"]["revision"]
+    node.ok("/v3/kv/compaction", {"revision": revision, "physical": True})  # so the db does not show that writer
+    fill(node, numbered(runaway + "{}"))
+    wait_for("the saved refusal", lambda: saved.exists() and field(5, 1) in saved.read_bytes())  # CountedGrowth.Prefix.refused
+    node.restart()
+    assert not admitted(node, runaway + "new")
+    node.put("/registry/pods/ns/b", "v")
+
+    delete(node, runaway)
+    wait_for("the refusal to end", lambda: admitted(node, runaway + "again") and not saved.exists())
 
 
 def test_several_runaways_are_all_refused(new_member: NewMember) -> None:

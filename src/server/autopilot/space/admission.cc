@@ -30,7 +30,8 @@ bool IsRegistration(const member::PutView& put) {
 
 }  // namespace
 
-Admission::Admission(member::Member& member, mvcc::UsageMeter& meter, base::Metrics& metrics)
+Admission::Admission(member::Member& member, mvcc::UsageMeter& meter, base::Metrics& metrics,
+                     CountedPrefixes counted)
     : member_(member),
       meter_(meter),
       refusals_begun_(metrics, *member.options().clock, "refuse"),
@@ -42,7 +43,9 @@ Admission::Admission(member::Member& member, mvcc::UsageMeter& meter, base::Metr
       refused_prefixes_(metrics.Gauge("engram_autopilot_refused_prefixes",
                                       "Prefixes whose growth is being refused.")),
       data_ratio_(metrics.Gauge("engram_autopilot_data_ratio",
-                                "The db without its history, as a part of the quota.")) {}
+                                "The db without its history, as a part of the quota.")),
+      refusals_(RefusalsOf(counted, member.options().clock->Monotonic())),
+      counted_(std::move(counted)) {}
 
 bool Admission::AdmitsAll() {
   if (meter_.written_bytes() >= refresh_at_written_bytes_.load(std::memory_order_relaxed))
@@ -54,8 +57,7 @@ Observation Admission::Refresh() {
   const base::MutexLock lock(mutex_);
   Observation seen = Observe();
   fill_ = seen.fill;
-  if (!CountsGrowth(fill_, refusals_)) meter_.ResetGrowth();
-  refusals_ = NextRefusals(fill_, seen.usage.rows, refusals_, member_.options().clock->Monotonic());
+  CountGrowth(&seen.usage);
   delayed_ = PrefixesToDelay(fill_, seen.usage.rows);
   admits_all_ = !refusals_.any() && delayed_.empty();
   delays_any_ = !delayed_.empty();
@@ -63,6 +65,24 @@ Observation Admission::Refresh() {
       meter_.written_bytes() + std::max(fill_.limit / kRefreshesPerLimit, kRefreshBytesMin);
   ReportChanges();
   return seen;
+}
+
+void Admission::CountGrowth(mvcc::UsageSample* usage) {
+  if (std::exchange(loads_, usage->loads) != usage->loads) before_load_ = counted_;
+  const bool counts = CountsGrowth(fill_, refusals_);
+  if (!counts) {
+    meter_.ResetGrowth();
+    before_load_.clear();
+  }
+  AddEarlierGrowth(before_load_, usage->rows);
+  const base::Duration now = member_.options().clock->Monotonic();
+  refusals_ = NextRefusals(fill_, usage->rows, refusals_, now);
+  counted_ = counts ? CountedOf(usage->rows, refusals_, now) : CountedPrefixes();
+}
+
+CountedPrefixes Admission::counted() const {
+  const base::MutexLock lock(mutex_);
+  return counted_;
 }
 
 Observation Admission::Observe() {

@@ -28,8 +28,10 @@ struct Observation {
 
 class Admission {
  public:
-  // All three outlive this object. `meter` is that of the member's store.
-  Admission(member::Member& member, mvcc::UsageMeter& meter, base::Metrics& metrics);
+  // The references outlive this object. `meter` is that of the member's store, and `counted` from
+  // before the member's start.
+  Admission(member::Member& member, mvcc::UsageMeter& meter, base::Metrics& metrics,
+            CountedPrefixes counted);
 
   // Whether any write would be admitted now. It usually takes no lock.
   bool AdmitsAll();
@@ -43,6 +45,8 @@ class Admission {
   // Measures the store and decides anew. AdmitsAll does that too once enough was written, since a
   // writer can fill a small quota between two ticks.
   Observation Refresh();
+  // As of the last Refresh. Empty unless growth counts.
+  CountedPrefixes counted() const;
 
   const mvcc::UsageMeter& meter() const { return meter_; }
   // See PrefixMetrics. Empty while auth is on: /metrics asks for no permission to read keys.
@@ -50,6 +54,7 @@ class Admission {
 
  private:
   Observation Observe() ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
+  void CountGrowth(mvcc::UsageSample* usage) ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
   void ReportChanges() ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
   Verdict JudgePut(const member::PutView& put);
   bool Grows(const member::PutView& put) const;
@@ -72,7 +77,10 @@ class Admission {
   Fill fill_ ABSL_GUARDED_BY(mutex_);
   int64_t overhead_bytes_ ABSL_GUARDED_BY(mutex_) = 0;  // of the db file, beyond keys and values
   Refusals refusals_ ABSL_GUARDED_BY(mutex_);
-  PrefixSet reported_ ABSL_GUARDED_BY(mutex_);  // of refusals_, those that a write has met
+  CountedPrefixes counted_ ABSL_GUARDED_BY(mutex_);
+  CountedPrefixes before_load_ ABSL_GUARDED_BY(mutex_);  // counted_ when the meter started over
+  uint64_t loads_ ABSL_GUARDED_BY(mutex_) = 0;           // see mvcc::UsageSample
+  PrefixSet reported_ ABSL_GUARDED_BY(mutex_);           // of refusals_, those that a write has met
   PrefixSet delayed_ ABSL_GUARDED_BY(mutex_);
   base::Duration next_delay_report_ ABSL_GUARDED_BY(mutex_) = base::Duration::min();
   // Of the overdue writes that may not have been applied yet, and when they will have been.

@@ -5,6 +5,7 @@
 
 #include "base/files.h"
 #include "base/log.h"
+#include "member/stored_log.h"
 #include "mvcc/disk_reserve.h"
 #include "proto/rpc.pb.h"
 
@@ -16,6 +17,8 @@ constexpr int kDefragmentationSettles = 2;
 constexpr int kDefragmentationRetry = 4;
 // A smaller db says little about how its records fill pages.
 constexpr double kPackingSampleBytesMin = 1 << 20;
+// A restart forgets less growth than one such step of the quota, while nothing is refused yet.
+constexpr int64_t kSavedGrowthSteps = 400;
 constexpr base::Duration kReportInterval = std::chrono::hours(1);
 constexpr base::Duration kLongWaitForPeers = std::chrono::minutes(10);
 
@@ -27,12 +30,20 @@ std::string PrefixWithMostHistory(const mvcc::UsageSample& usage) {
   return most == usage.rows.end() ? "" : PrefixText(most->prefix);
 }
 
+CountedPrefixes GrowthBeforeStart(GrowthFile& file) {
+  absl::StatusOr<CountedPrefixes> counted = file.Read();
+  if (counted.ok()) return *std::move(counted);
+  LOG_WARN("autopilot: counting the growth of prefixes anew", {"error", counted.status()});
+  return {};
+}
+
 }  // namespace
 
 Pilot::Pilot(member::Member& member, mvcc::UsageMeter& meter, base::Metrics& metrics)
     : member_(member),
       options_(member.options()),
-      admission_(member, meter, metrics),
+      growth_file_(*options_.files, member::PathsOf(options_).member_dir),
+      admission_(member, meter, metrics, GrowthBeforeStart(growth_file_)),
       compactions_(metrics, *options_.clock, "compact"),
       defragmentations_(metrics, *options_.clock, "defragment") {}
 
@@ -43,6 +54,7 @@ base::Duration Pilot::Tick() {
   ExtendTimeline(seen.usage, now);
   ConsiderCompaction(seen, now);
   ConsiderDefragmentation(seen, now);
+  SaveGrowth(seen.fill);
   if (defragmentation_poll_ != nullptr) return options_.tick;
   return std::clamp(TimeToPressure(seen.fill), options_.tick, options_.election_timeout());
 }
@@ -66,6 +78,14 @@ void Pilot::MeasureDisk() {
       LOG_WARN("autopilot: cannot measure the free disk space", {"error", free.status()});
   }
   reported_disk_error_ = !free.ok();
+}
+
+void Pilot::SaveGrowth(const Fill& fill) {
+  const absl::Status saved =
+      growth_file_.Update(admission_.counted(), 1 + fill.limit / kSavedGrowthSteps);
+  if (!saved.ok() && !reported_growth_error_)
+    LOG_WARN("autopilot: cannot save the growth of prefixes", {"error", saved});
+  reported_growth_error_ = !saved.ok();
 }
 
 void Pilot::ExtendTimeline(const mvcc::UsageSample& usage, base::Duration now) {

@@ -13,6 +13,7 @@
 #include "member/member.h"
 #include "mvcc/usage_meter.h"
 #include "space/admission.h"
+#include "space/growth_file.h"
 #include "space/peers.h"
 #include "space/policy.h"
 #include "space/report.h"
@@ -34,6 +35,7 @@ class Pilot {
 
  private:
   void MeasureDisk();
+  void SaveGrowth(const Fill& fill);
   void ExtendTimeline(const mvcc::UsageSample& usage, base::Duration now);
   bool MayAct() const;
   void ConsiderCompaction(const Observation& seen, base::Duration now);
@@ -46,12 +48,14 @@ class Pilot {
 
   member::Member& member_;
   const member::MemberOptions& options_;
+  GrowthFile growth_file_;
   Admission admission_;
   const ActionCounter compactions_;
   const ActionCounter defragmentations_;
 
   std::optional<int64_t> disk_free_bytes_;
   bool reported_disk_error_ = false;
+  bool reported_growth_error_ = false;
   Timeline timeline_;
   uint64_t timeline_load_ = 0;
 

@@ -94,8 +94,8 @@ Refusals NextRefusals(const Fill& fill, std::span<const mvcc::PrefixUsage> rows,
     next.usual_bytes[prefix] = counts_growth ? usual : std::max(usual, counts.live_bytes);
 
     // Writes from before this member's start have no time, and count as made then.
-    if (counts.writes + counts.uncompacted_writes == 0) continue;
     const auto last = now.written.find(prefix);
+    if (counts.writes + counts.uncompacted_writes == 0 && last == now.written.end()) continue;
     const bool idle = last != now.written.end() && last->second.writes == counts.writes;
     next.written[prefix] = {counts.writes, idle ? last->second.time : time};
   }
@@ -127,6 +127,40 @@ Refusals NextRefusals(const Fill& fill, std::span<const mvcc::PrefixUsage> rows,
     }
   }
   return next;
+}
+
+CountedPrefixes CountedOf(std::span<const mvcc::PrefixUsage> rows, const Refusals& refusals,
+                          base::Duration time) {
+  CountedPrefixes counted;
+  for (const auto& [prefix, counts] : rows) {
+    counted[prefix] = {.base_bytes = counts.live_bytes - counts.growth_bytes,
+                       .growth_bytes = counts.growth_bytes};
+  }
+  for (const auto& [prefix, bytes] : refusals.usual_bytes) counted[prefix].usual_bytes = bytes;
+  for (const std::string& prefix : refusals.prefixes) counted[prefix].refused = true;
+  for (const auto& [prefix, last] : refusals.written)
+    counted[prefix].written = time - last.time < kWriterGoneAfter;
+  return counted;
+}
+
+Refusals RefusalsOf(const CountedPrefixes& counted, base::Duration time) {
+  Refusals refusals;
+  for (const auto& [prefix, known] : counted) {
+    refusals.usual_bytes[prefix] = known.usual_bytes;
+    if (known.refused) refusals.prefixes.insert(prefix);
+    if (known.written) refusals.written[prefix] = {.time = time};
+  }
+  return refusals;
+}
+
+void AddEarlierGrowth(const CountedPrefixes& earlier, std::span<mvcc::PrefixUsage> rows) {
+  for (auto& [prefix, counts] : rows) {
+    const auto known = earlier.find(prefix);
+    if (known == earlier.end()) continue;
+    const int64_t lowest_since = counts.live_bytes - counts.growth_bytes;
+    counts.growth_bytes += std::max<int64_t>(
+        std::min(lowest_since - known->second.base_bytes, known->second.growth_bytes), 0);
+  }
 }
 
 Pressure PressureOf(const Fill& fill) {

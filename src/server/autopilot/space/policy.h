@@ -59,6 +59,26 @@ bool CountsGrowth(const Fill& fill, const Refusals& now);
 Refusals NextRefusals(const Fill& fill, std::span<const mvcc::PrefixUsage> rows,
                       const Refusals& now, base::Duration time);
 
+// What is known of a prefix's growth, and cannot be read from the db. It outlasts a restart and the
+// receipt of a snapshot, after which the meter counts from zero.
+struct Counted {
+  int64_t base_bytes = 0;  // its live bytes before that growth
+  int64_t growth_bytes = 0;
+  int64_t usual_bytes = 0;  // see Refusals
+  bool refused = false;
+  bool written = false;  // within the last hour
+
+  friend bool operator==(const Counted&, const Counted&) = default;
+};
+using CountedPrefixes = std::map<std::string, Counted, std::less<>>;
+
+CountedPrefixes CountedOf(std::span<const mvcc::PrefixUsage> rows, const Refusals& refusals,
+                          base::Duration time);
+// Returns the refusals to go on from after a restart.
+Refusals RefusalsOf(const CountedPrefixes& counted, base::Duration time);
+// Adds to each row the growth from before the meter's start, less what was deleted since.
+void AddEarlierGrowth(const CountedPrefixes& earlier, std::span<mvcc::PrefixUsage> rows);
+
 // --- compacting ---
 
 // How urgent a compaction is. The leader acts first, so that members seldom both propose one.

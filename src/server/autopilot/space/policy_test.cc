@@ -115,6 +115,23 @@ TEST(Refusals, BlameAParentButNoCatchAll) {
   EXPECT_THAT(Refused(910, rows), ElementsAre("/jobs/"));
 }
 
+// Of a prefix that was refused after it had grown from 70 to 100 MB.
+PrefixSet RefusedAfterRestart(int64_t live_mb, int64_t growth_mb) {
+  std::vector<mvcc::PrefixUsage> rows = {
+      {"/a/", {.live_bytes = 100 * kMb, .growth_bytes = 30 * kMb}}, OtherWriter()};
+  const CountedPrefixes counted = CountedOf(rows, NextRefusals(FillOf(910), rows, {}, {}), {});
+  rows = {{"/a/", {.live_bytes = live_mb * kMb, .growth_bytes = growth_mb * kMb}}, {"/other/", {}}};
+  AddEarlierGrowth(counted, rows);
+  return NextRefusals(FillOf(810 + live_mb), rows, RefusalsOf(counted, {}), {}).prefixes;
+}
+
+TEST(Refusals, OutlastARestartUntilKeysAreDeleted) {
+  EXPECT_THAT(RefusedAfterRestart(100, 0), ElementsAre("/a/"));
+  EXPECT_THAT(RefusedAfterRestart(85, 0), ElementsAre("/a/"));
+  EXPECT_THAT(RefusedAfterRestart(75, 0), IsEmpty());
+  EXPECT_THAT(RefusedAfterRestart(85, 10), ElementsAre("/a/"));
+}
+
 TEST(Refusals, StartAt88PercentAndEndBelow85) {
   const std::vector<mvcc::PrefixUsage> rows = {Grown("/a/", 100)};
   EXPECT_THAT(Refused(879, rows), IsEmpty());
