@@ -9,6 +9,8 @@
 #include "base/check.h"
 #include "base/status.h"
 #include "member/fault.h"
+#include "member/request.h"
+#include "mvcc/entry_mark.h"
 #include "raft/codec.h"
 
 namespace member {
@@ -30,6 +32,19 @@ absl::Status CheckDbTerm(const StoredLog& stored, AppliedEntries applied) {
                  fmt::format("ends with raft entry {} of term {}, but in the log in {} that "
                              "entry has term {}: they have different histories",
                              stored.db.index, in_db, stored.dir, in_log));
+}
+
+absl::Status CheckDbRequest(const StoredLog& stored, AppliedEntries applied) {
+  const DbFacts& db = stored.db;
+  RequestView request;
+  if (applied.empty() || applied.back().type != raft::EntryType::kNormal ||
+      !DecodeRequest(applied.back().data.view(), &request) ||
+      !mvcc::MarksAnotherRequest(db.entry_mark, {db.txid, db.index, db.term}, request.id)) {
+    return absl::OkStatus();
+  }
+  return WrongDb(stored, fmt::format("ends with raft entry {}, but in the log in {} that entry is "
+                                     "another request: they have different histories",
+                                     db.index, stored.dir));
 }
 
 std::set<uint64_t> MembersAtStart(const StoredLog& stored) {
@@ -123,6 +138,7 @@ absl::Status CheckDbMatchesLog(const StoredLog& stored) {
   const AppliedEntries applied(stored.entries.data(), stored.db.index - stored.start.index);
   RETURN_IF_ERROR(CheckDbMembers(stored, applied));
   RETURN_IF_ERROR(CheckDbTerm(stored, applied));
+  RETURN_IF_ERROR(CheckDbRequest(stored, applied));
   return CheckDbNotRestored(stored, applied);
 }
 

@@ -6,6 +6,8 @@
 
 #include "base/testing.h"
 #include "member/data_dir_for_test.h"
+#include "member/request.h"
+#include "mvcc/entry_mark.h"
 #include "raft/codec.h"
 
 namespace member {
@@ -61,6 +63,27 @@ TEST_F(DbCheckTest, TheDbHasTheTermOfItsLastEntry) {
   EXPECT_OK(CheckAt(7, 4));
   EXPECT_TRUE(FailsWith(CheckAt(5, 3), Fault::kUnusableDb, "has term 2: they have different"));
   EXPECT_TRUE(FailsWith(CheckAt(6, 2), Fault::kUnusableDb, "has term 3: they have different"));
+}
+
+TEST_F(DbCheckTest, TheDbHasTheRequestOfItsLastEntry) {
+  StartAt({.index = 5, .term = 2});
+  Append(2, EncodeRequest(RequestKind::kPut, "", /*id=*/77));
+  stored_.db.txid = 9;
+  const auto check = [&](uint64_t mark) {
+    stored_.db.entry_mark = mark;
+    return CheckAt(6, 2);
+  };
+  EXPECT_OK(check(0));
+  EXPECT_OK(check(mvcc::EntryMark({9, 6, 2}, 77)));
+  EXPECT_OK(check(mvcc::CarriedEntryMark(mvcc::EntryMark({8, 6, 2}, 77))));
+  for (const uint64_t mark :
+       {mvcc::EntryMark({9, 6, 2}, 78), mvcc::CarriedEntryMark(mvcc::EntryMark({8, 6, 2}, 78))})
+    EXPECT_TRUE(FailsWith(check(mark), Fault::kUnusableDb, "is another request"));
+
+  // Another program has committed since, perhaps after a restore.
+  EXPECT_OK(check(mvcc::EntryMark({8, 6, 2}, 78)));
+  EXPECT_OK(check(mvcc::EntryMark({9, 7, 2}, 78)));
+  EXPECT_OK(check(mvcc::EntryMark({9, 6, 3}, 78)));
 }
 
 TEST_F(DbCheckTest, AnUnrecordedTermMatchesAny) {

@@ -72,7 +72,7 @@ absl::Status ReadMetaBucket(const StoredBuckets& buckets, DbFacts* db) {
 }
 
 absl::StatusOr<DbFacts> FactsOf(const bolt::ReadTx& tx) {
-  DbFacts db{.path = tx.path()};
+  DbFacts db{.path = tx.path(), .txid = tx.txid(), .entry_mark = tx.root().sequence()};
   const StoredBuckets buckets{tx};
   RETURN_IF_ERROR(CheckBucketNames(tx));
   RETURN_IF_ERROR(ReadMetaBucket(buckets, &db));

@@ -16,6 +16,8 @@ struct DbFacts {
   std::string path;
   uint64_t index = 0;  // of the last raft entry that it holds
   uint64_t term = 0;   // of that entry; etcd stores it since 3.5
+  uint64_t txid = 0;
+  uint64_t entry_mark = 0;  // see mvcc/entry_mark.h
   cluster::Membership::View membership;
   std::string storage_version;  // empty if absent
   bool has_data = false;        // keys, leases or a compaction

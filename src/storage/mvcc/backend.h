@@ -218,7 +218,9 @@ class Backend {
   // returns the fatal status if there is one.
   virtual absl::Status BeginEntry() = 0;
   // `index` and `term` of the raft entry just finished; 0, 0 leaves them as they are.
-  virtual void EndEntry(uint64_t index, uint64_t term) = 0;
+  // `request_id` is that of the request in it, or 0; see entry_mark.h.
+  virtual void EndRequest(uint64_t index, uint64_t term, uint64_t request_id) = 0;
+  void EndEntry(uint64_t index, uint64_t term) { EndRequest(index, term, 0); }
   // Appends to the key bucket; revisions ascend. Returns room for `size` bytes, which the caller
   // fills before its next call.
   virtual char* AppendRecord(Revision revision, bool tombstone, size_t size) = 0;

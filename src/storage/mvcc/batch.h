@@ -69,6 +69,7 @@ class Batch {
   // sealed.
   uint64_t index = 0;
   uint64_t term = 0;
+  uint64_t request_id = 0;
 
  private:
   static constexpr size_t kFirstChunk = 256;

@@ -10,6 +10,7 @@
 #include "base/log.h"
 #include "base/status.h"
 #include "mvcc/damage.h"
+#include "mvcc/entry_mark.h"
 
 namespace mvcc {
 namespace {
@@ -222,7 +223,7 @@ absl::Status BoltBackend::BeginEntry() {
   return absl::OkStatus();
 }
 
-void BoltBackend::EndEntry(uint64_t index, uint64_t term) {
+void BoltBackend::EndRequest(uint64_t index, uint64_t term, uint64_t request_id) {
   std::lock_guard lock(mutex_);
   CHECK(in_entry_);
   in_entry_ = false;
@@ -230,6 +231,7 @@ void BoltBackend::EndEntry(uint64_t index, uint64_t term) {
   if (index != 0) {
     active_->index = index;
     active_->term = term;
+    active_->request_id = request_id;
     index_.store(index, std::memory_order_release);
     term_.store(term, std::memory_order_release);
   }
@@ -278,6 +280,7 @@ void BoltBackend::SetConsistentIndex(uint64_t index, uint64_t term) {
   CHECK(!in_entry_);
   active_->index = index;
   active_->term = term;
+  active_->request_id = 0;
   index_.store(index, std::memory_order_release);
   term_.store(term, std::memory_order_release);
   // The file's index may be above; whatever is asked to be durable from now on is this one.
@@ -559,6 +562,7 @@ absl::Status BoltBackend::WriteBatches(bolt::WriteTx& tx,
   records->set_fill_percent(kKeyFillPercent);
   uint64_t index = 0;
   uint64_t term = 0;
+  uint64_t request_id = 0;
   for (const auto& batch : batches) {
     const size_t count = batch->record_count();
     for (size_t i = 0; i < count; ++i) {
@@ -582,12 +586,14 @@ absl::Status BoltBackend::WriteBatches(bolt::WriteTx& tx,
     if (batch->index != 0) {
       index = batch->index;
       term = batch->term;
+      request_id = batch->request_id;
     }
   }
   if (index != 0) {
     ASSIGN_OR_RETURN(bolt::WriteBucket* const meta, tx.bucket(BucketName(Bucket::kMeta)));
     RETURN_IF_ERROR(meta->Put("consistent_index", Encode64(index)));
     if (term > 0) RETURN_IF_ERROR(meta->Put("term", Encode64(term)));
+    RETURN_IF_ERROR(tx.root().SetSequence(EntryMark({tx.txid(), index, term}, request_id)));
   }
   return absl::OkStatus();
 }
@@ -783,6 +789,8 @@ absl::StatusOr<bolt::WriteTx*> BoltBackend::BeginDeletions() {
   if (deletions_ == nullptr) {
     ASSIGN_OR_RETURN(deletions_, db_->db->BeginWrite());
     index_file_.OnBeginWrite();
+    bolt::WriteBucket& root = deletions_->root();
+    if (root.sequence() != 0) RETURN_IF_ERROR(root.SetSequence(CarriedEntryMark(root.sequence())));
   }
   return deletions_.get();
 }

@@ -34,7 +34,7 @@ class BoltBackend final : public Backend {
   base::Duration RunOnce() override;
 
   absl::Status BeginEntry() override;
-  void EndEntry(uint64_t index, uint64_t term) override;
+  void EndRequest(uint64_t index, uint64_t term, uint64_t request_id) override;
   char* AppendRecord(Revision revision, bool tombstone, size_t size) override;
   void Put(Bucket bucket, std::string_view key, std::string_view value) override;
   void Delete(Bucket bucket, std::string_view key) override;

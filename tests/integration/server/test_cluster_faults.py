@@ -137,6 +137,28 @@ def test_a_swapped_db_file_is_completed_from_the_log_or_refused(origin, tmp_path
 
 
 @pytest.mark.usefixtures("without_autopilot")
+@pytest.mark.parametrize("compacted", [False, True])
+def test_the_db_of_another_cluster_with_the_same_ids_and_terms_is_refused(compacted, member, tmp_path):
+    for _ in range(3):
+        revision = member.put("k", "foreign")["header"]["revision"]
+    if compacted:
+        member.ok("/v3/kv/compaction", {"revision": revision, "physical": True})
+    foreign = save_snapshot(member, tmp_path / "foreign.db")
+    member.wipe()
+    member.start().put("k", "own")
+    own = save_snapshot(member, tmp_path / "own.db")
+    for _ in range(10):
+        member.put("k", "newest")
+    member.stop()
+
+    shutil.copy(foreign, member.db)
+    member.start(wait=False)
+    wait_for("the start to end", lambda: member.died() or member.says("ready to serve client requests"))
+    assert member.process.returncode == 1 and member.says("they have different histories")
+    shutil.copy(own, member.db)
+    assert member.start().get("k")["kvs"][0]["value"] == b64("newest")
+
+
 def test_a_copy_of_a_data_directory_starts_only_once_the_original_has_stopped(cluster):
     original = cluster.start_new(3).followers()[0]
     original.stop()

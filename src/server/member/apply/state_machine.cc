@@ -258,7 +258,7 @@ absl::StatusOr<ApplyResult> StateMachine::ApplyNormal(const raft::Entry& entry,
     return BadEntry(entry, base::Message(result.status), result.status.code());
   }
 
-  backend_.EndEntry(entry.index, entry.term);
+  backend_.EndRequest(entry.index, entry.term, request.id);
   observer_.OnApplied(OperationName(request.kind), clock_.Monotonic() - begun,
                       result.status.ok() || absl::IsOutOfRange(result.status));
   return result;
