@@ -214,15 +214,25 @@ absl::Status CorruptionChecker::CheckAgainstWal(bool disputed) {
 
 void CorruptionChecker::ConfirmDb() {
   const member::DbStanding standing = member_.trust().standing();
-  if (standing.settled()) confirm_pause_ = {};
-  if (standing.settled() || clock_.Monotonic() < confirm_due_) return;
-  // Two members of more are likely a db and its copy.
-  const auto reached = 1 + std::ranges::count(member_.peers(), true, &peer::PeerFacts::active);
-  if (static_cast<size_t>(reached) < std::min<size_t>(3, member_.membership()->members.size()))
+  if (standing.settled()) {
+    confirm_pause_ = {};
     return;
+  }
+  std::set<uint64_t> reached;
+  for (const peer::PeerFacts& peer : member_.peers()) {
+    if (peer.active) reached.insert(peer.id);
+  }
+  if (!std::ranges::includes(std::exchange(reached_peers_, reached), reached))
+    confirm_pause_ = confirm_due_ = {};
+  // The source of a copy confirms it only if there is no other member.
+  const bool reached_all = reached.size() + 1 >= member_.membership()->members.size();
+  reached.erase(standing.copy_of);
+  if (clock_.Monotonic() < confirm_due_ || (reached.empty() && !reached_all)) return;
 
   const uint64_t applied = member_.applied_index();
+  const base::Duration begun = clock_.Monotonic();
   const absl::StatusOr<mvcc::HashKv> local = hashes_.HashStore();
+  hashes_.set_own_hash_took(clock_.Monotonic() - begun);
   confirm_pause_ = std::clamp(2 * confirm_pause_, kWatchPeriod, kConfirmPauseMax);
   confirm_due_ = clock_.Monotonic() + confirm_pause_;
   if (stop_.is_set()) return;
@@ -237,6 +247,8 @@ void CorruptionChecker::ConfirmDb() {
     return member_.trust().Confirm(applied);
   }
   if (CountPeers(round, PeerAgreement::kDifferent) == 0) return;
+  // This is the comparison that the start could not make.
+  if (options_.at_start && standing.unconfirmed && ExitIfOutvoted(round)) return;
   LogPeerHashes(round);
   if (const absl::Status own = CheckAgainstWal(/*disputed=*/true); !own.ok()) options_.exit(own);
 }
@@ -350,18 +362,21 @@ bool CorruptionChecker::JudgeOwnData() {
   }
   const HashRound round = hashes_.AwaitMajority(hashes_.AskPeers(*local, /*with_read=*/true));
   if (stop_.is_set()) return false;
-  if (std::ranges::count(CorruptMembers(round), member_.id()) > 0) {
-    LogPeerHashes(round);
-    member_.trust().set_damaged(true);
-    options_.exit(WrongDbError(
-        "{} found data inconsistency with peers, of which a majority has other data: {}",
-        base::IdToHex(member_.id()), kCorruptionAdvice));
-    return true;
-  }
+  if (ExitIfOutvoted(round)) return true;
   NoteDispute(round);
   if (options_.alarms_on_tie && dispute_.own && !CorruptMembers(round).empty())
     RaiseAlarm(kUnidentifiedMember);
   return !dispute_.peers.empty() || CountPeers(round, PeerAgreement::kSame) == round.peers.size();
+}
+
+bool CorruptionChecker::ExitIfOutvoted(const HashRound& round) {
+  if (std::ranges::count(CorruptMembers(round), member_.id()) == 0) return false;
+  LogPeerHashes(round);
+  member_.trust().set_damaged(true);
+  options_.exit(
+      WrongDbError("{} found data inconsistency with peers, of which a majority has other data: {}",
+                   base::IdToHex(member_.id()), kCorruptionAdvice));
+  return true;
 }
 
 void CorruptionChecker::NoteDispute(const HashRound& round) {

@@ -9,6 +9,7 @@
 #include <cstdint>
 #include <functional>
 #include <future>
+#include <set>
 #include <thread>
 #include <vector>
 
@@ -69,6 +70,7 @@ class CorruptionChecker {
   // Compares the present data, and ends this member if a majority has other data. False if no
   // conclusion could be drawn.
   bool JudgeOwnData();
+  bool ExitIfOutvoted(const HashRound& round);
   void NoteDispute(const HashRound& round);
   void ExportDisputed(uint64_t id, bool disputed);
 
@@ -89,7 +91,8 @@ class CorruptionChecker {
   bool own_alarm_checked_ = false;
   std::vector<uint64_t> unchecked_restored_peers_ = member_.trust().restore_point().peers;
   base::Duration confirm_due_{};
-  base::Duration confirm_pause_{};  // doubles with each attempt that fails
+  base::Duration confirm_pause_{};  // doubles with each attempt that fails, until a peer returns
+  std::set<uint64_t> reached_peers_;
   Dispute dispute_;
   base::Duration judge_due_{};
   std::thread thread_;

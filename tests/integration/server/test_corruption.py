@@ -90,6 +90,37 @@ def test_a_start_does_not_wait_for_a_silent_peer_once_a_majority_agrees(cluster)
     assert restarted.restart().says("checking passed") and restarted.says("it is not connected")
 
 
+def hide_hashes(nodes, hidden):
+    for node in nodes:
+        node.proxy.change = (lambda data: data.replace(b"/members/hashkv", b"/members/hidden")) if hidden else bytes
+
+
+def test_a_member_that_could_not_be_compared_at_its_start_exits_once_it_is_outvoted(new_cluster):
+    cluster = new_cluster(proxied=True)
+    victim, *others = start(cluster, ENGRAM_ONLY, AT_START)
+    newest = int(victim.status()["header"]["revision"])
+    victim.stop()
+    # Another revision of the newest record, which its WAL cannot contradict.
+    old, new = (struct.pack(">QcQ", newest, b"_", sub) for sub in (0, 1))
+    data = db_of(victim).read_bytes()
+    assert old in data
+    db_of(victim).write_bytes(without_checksums(data.replace(old, new)))
+    hide_hashes(others, True)
+    assert victim.start().says("serving anyway")
+    hide_hashes(others, False)
+    assert victim.process.wait(120) == 1 and victim.says("a majority has other data")
+
+
+def test_a_member_that_could_not_be_compared_at_its_start_needs_only_one_peer_for_it(new_cluster):
+    cluster = new_cluster(proxied=True)
+    restarted, other, absent = start(cluster, ENGRAM_ONLY, AT_START)
+    absent.stop()
+    hide_hashes([other], True)
+    assert restarted.restart().says("serving anyway")
+    hide_hashes([other], False)
+    wait_for("its confirmation", lambda: restarted.says("a majority has confirmed this member's data"))
+
+
 def test_healthy_members_start_beside_a_corrupt_one(cluster):
     corrupt, healthy, _ = start(cluster, ENGRAM_ONLY, [])
     change_a_value(corrupt)
