@@ -7,6 +7,7 @@ import tarfile
 import pytest
 from engram_testing import RECORDED_PORTS
 from rig import ROOT, Keeper, Member, compare, scratch
+from test_backup_loss import shift_clock
 
 
 class Golden:
@@ -117,3 +118,15 @@ def test_backups_go_on_and_a_prune_keeps_what_it_should(golden):
     golden.verifies()
     for point in (golden.points["pinned"], newest):
         golden.restores(point)
+
+
+@pytest.mark.parametrize("golden", ["format2-7bbe8a13"], indirect=True)
+def test_nothing_expires_by_a_guess_at_the_retention_of_lost_keepers(golden):
+    keeper = golden.keeper
+    keeper.configure(state_dir=golden.folder / "new-state",
+                     cluster_more="retention: {window: none, hourly: 1, daily: 0, weekly: 0, monthly: 0, keep_proven: 1}")
+    shift_clock(keeper, 3 * 86400)
+    planned = keeper.ok("prune", "--clock-is-right", "-o", "json")
+    assert planned.json == [] and "no backup expires" in planned.err
+    assert keeper.json("prune", "--shorten", "--yes", "--clock-is-right")
+    assert "no backup expires" not in keeper.ok("prune", "--clock-is-right").err

@@ -177,8 +177,8 @@ void TellOfLongerRetention(const Context& context, const config::Retention& long
   if (longest == context.cluster.retention) return;
   if (longest.window == repository::kUnknownWindow) {
     return context.messages.Note(fmt::format(
-        "a keeper of an earlier release has written in the last two days, and records no "
-        "retention, so no backup expires: upgrade it, or see `{}`",
+        "a keeper of an earlier release has not recorded its retention, so no backup expires: "
+        "upgrade it, or see `{}`",
         ConfiguredCommand(context, "prune --shorten")));
   }
   context.messages.Note(fmt::format(

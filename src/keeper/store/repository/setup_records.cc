@@ -172,9 +172,9 @@ absl::StatusOr<std::map<std::string, uint32_t>> NewestOfWriters(const Repository
   return newest;
 }
 
-// What keepers of releases before 0.4 may ask for, since they record nothing. While one runs, that
-// is everything. Once all are gone it is the default, unless one was upgraded: under those releases
-// its retention had applied to all backups.
+// What keepers of releases before 0.4 may ask for, since they record nothing. That is everything,
+// until one was upgraded and the others are gone: under those releases its retention had applied to
+// all backups.
 absl::StatusOr<config::Retention> UnrecordedRetention(const Repository& loaded) {
   const ledger::Catalog& known = loaded.catalog();
   std::set<std::string> writers;
@@ -193,13 +193,13 @@ absl::StatusOr<config::Retention> UnrecordedRetention(const Repository& loaded) 
     for (const auto& [writer, number] : recorded) upgraded += writers.erase(writer);
   }
   const catalog::Time silent_since = loaded.env().clock.Wall() - kOldKeeperGoneAfter;
-  for (const std::string& writer : writers) {
+  const auto may_ask_for_more = [&](const std::string& writer) {
     const auto signed_at = known.last_signed.find(writer);
-    if (signed_at != known.last_signed.end() && signed_at->second > silent_since)
-      return config::Retention{.window = kUnknownWindow};
-  }
-  if (writers.empty() || upgraded > 0) return config::Retention();
-  return config::DefaultRetention(config::NamedPolicy("production").value_or(config::Policy()));
+    return upgraded == 0 ||
+           (signed_at != known.last_signed.end() && signed_at->second > silent_since);
+  };
+  if (std::ranges::none_of(writers, may_ask_for_more)) return config::Retention();
+  return config::Retention{.window = kUnknownWindow};
 }
 
 struct FormerStore {
@@ -380,7 +380,7 @@ absl::StatusOr<config::Retention> RetentionInForce(const Repository& loaded) {
 absl::Status ShortenRetention(const Repository& loaded) {
   ASSIGN_OR_RETURN(const WriterKeys keys, LoadWriterKeys(loaded.env(), loaded.config()));
   ASSIGN_OR_RETURN(const RetentionRecords records, ReadRetentions(loaded));
-  StatedRetention next{.rules = loaded.cluster().retention};
+  StatedRetention next{.generation = 1, .rules = loaded.cluster().retention};
   for (const auto& [store, all] : records.by_store) {
     for (const auto& [file, stated] : all) {
       if (stated.generation == UINT32_MAX) {
