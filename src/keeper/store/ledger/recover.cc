@@ -5,6 +5,7 @@
 #include <algorithm>
 #include <iterator>
 #include <map>
+#include <ranges>
 #include <set>
 #include <tuple>
 #include <utility>
@@ -111,13 +112,25 @@ class Recovery {
     return std::ranges::any_of(stores_, [&](const auto& store) { return store.listing.Has(name); });
   }
 
-  bool InPrunedRollUp(const catalog::Object& block) const {
+  template <typename Predicate>
+  bool InRollUpThat(const catalog::Object& block, Predicate matches) const {
     const catalog::Object* outer = builder_.Find(block.container);
     for (int level = 0; outer != nullptr && level < kLevelMax; ++level) {
-      if (outer->pruned || gatherer_.WasPruned(outer->name)) return true;
+      if (matches(*outer)) return true;
       outer = builder_.Find(outer->container);
     }
     return false;
+  }
+  bool InPrunedRollUp(const catalog::Object& block) const {
+    return InRollUpThat(block, [this](const catalog::Object& outer) {
+      return outer.pruned || gatherer_.WasPruned(outer.name);
+    });
+  }
+
+  void ReportLostIndex(const std::string& roll_up) {
+    known_.findings.push_back(
+        {.what =
+             IndexName(roll_up) + ": it is needed and intact in no store: `repair` rebuilds it"});
   }
 
   // A record after the checkpoint may speak of a segment that it has in a block. So may a manifest
@@ -155,10 +168,7 @@ class Recovery {
           continue;
         }
         if (!is_needed(block)) continue;
-        // The record may be a pin.
-        known_.findings.push_back(
-            {.what = IndexName(roll_up) +
-                     ": it is needed and intact in no store: `repair` rebuilds it"});
+        ReportLostIndex(roll_up);  // the record may be a pin
         break;
       }
     }
@@ -185,16 +195,26 @@ class Recovery {
     const auto is_named = [&](const catalog::Object& segment) {
       return segment.name == name || std::ranges::count(segment.former_names, name) > 0;
     };
-    const auto& objects = builder_.inventory().objects;
-    for (auto block = objects.rbegin(); block != objects.rend(); ++block) {
-      if (!block->IsBlock() || !start.AnyIn(*block) || !InPrunedRollUp(*block)) continue;
-      if (!IsListed(IndexName(*block->container))) continue;  // its deletion has begun
-      const auto index = IndexOf(block->container);
-      auto segments = index.ok() ? Unfold(*block, *index) : std::nullopt;
-      if (!segments.has_value() || std::ranges::none_of(*segments, is_named)) continue;
-      known_.since_checkpoint += segments->size();
-      return builder_.OpenBlock(std::string(block->name), *std::move(segments));
+    const auto is_stored = [this](const catalog::Object& outer) { return IsListed(outer.name); };
+    catalog::Object* unopened = nullptr;
+    for (catalog::Object& block : std::views::reverse(builder_.mutable_inventory().objects)) {
+      if (!block.IsBlock() || !start.AnyIn(block) || !InPrunedRollUp(block)) continue;
+      std::optional<std::vector<catalog::Object>> segments;
+      if (IsListed(IndexName(*block.container))) {
+        if (const auto index = IndexOf(block.container); index.ok())
+          segments = Unfold(block, *index);
+      }
+      if (!segments.has_value()) {
+        if (unopened == nullptr && InRollUpThat(block, is_stored)) unopened = &block;
+      } else if (std::ranges::any_of(*segments, is_named)) {
+        known_.since_checkpoint += segments->size();
+        return builder_.OpenBlock(std::string(block.name), *std::move(segments));
+      }
     }
+    if (unopened == nullptr) return;
+    // The whole block stands in for the segment. The finding keeps that out of checkpoints.
+    unopened->pinned = true;
+    ReportLostIndex(unopened->container);
   }
 
   // The objects whose manifests are listed and that nothing states. What a bucket shows of deleted

@@ -159,6 +159,30 @@ TEST_F(CheckpointTest, APinThatCameAfterThePlanHoldsAnySegment) {
   }
 }
 
+TEST_F(CheckpointTest, APinThatCameAfterThePlanHoldsWithoutTheIndex) {
+  ASSERT_NO_FATAL_FAILURE(FillAndFold());
+  ASSERT_OK(Change(1));
+  ASSERT_OK(Snapshot());
+  ASSERT_OK_AND_ASSIGN(const auto old, Open());
+  const auto plan = PlanPruning(clock_.Wall(), {}, {}, {}, old.stores(), old.catalog());
+  ASSERT_FALSE(plan.deletions.empty());
+  ASSERT_OK(Note(ledger::Pinned{SegmentName(3)}));
+  for (const auto& [name, bytes] : Objects("a", ".index")) Remove(name);
+  ASSERT_OK(Prune(old, plan, [&](const auto& timeline, const auto& facts) {
+    return old.Note(timeline, facts);
+  }));
+  EXPECT_THAT(PruneTo({}),
+              base::StatusIs(absl::StatusCode::kFailedPrecondition, testing::HasSubstr("repair")));
+
+  ASSERT_OK_AND_ASSIGN(const auto damaged, Open());
+  std::vector<repository::BadCopy> failed;
+  ASSERT_OK(RestoreSidecars(damaged, /*check=*/false, &failed));
+  EXPECT_THAT(failed, testing::IsEmpty());
+  ASSERT_OK(Checkpoint());
+  ASSERT_OK(PruneTo({}));
+  EXPECT_THAT(Restorable({.mark_missing = true}), testing::Contains(3));
+}
+
 TEST_F(CheckpointTest, CostFollowsWhatIsKeptNotTheAge) {
   const auto bytes_of = [](const Bytes& objects) {
     size_t sum = 0;
