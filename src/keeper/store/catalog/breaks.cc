@@ -179,6 +179,9 @@ std::optional<Alarm> FindAlarm(const Inventory& inventory) {
   }
   if (has_snapshot) {
     alarm.why = SuspectSnapshotText(*alarm.suspects.front());
+    const std::optional<GoodPoint>& good = alarm.last_good;
+    if (good.has_value() && !WhyBaseIsDistrusted(inventory, good->timeline, good->revision).empty())
+      alarm.why += "; the last good point builds on a snapshot that may be the wrong one";
     return alarm;
   }
   if (!alarm.last_good.has_value()) return std::nullopt;  // there is nothing to lose yet

@@ -110,6 +110,14 @@ TEST(FindAlarm, GoesBackOverSeveralWipesToTheEndOfTheGoodTimeline) {
   EXPECT_EQ(good.revision, 15);
 }
 
+TEST(FindAlarm, SaysIfTheLastGoodPointIsOneSideOfTheDispute) {
+  Inventory inventory = Of({Full(1, 10, 100), Full(1, 20, 200)});
+  inventory.objects.back().suspect = "revision 2 is not what full-10-100 has";
+  EXPECT_THAT(FindAlarm(inventory)->why, HasSubstr("may be the wrong one"));
+  inventory.objects.back().suspect = "revision 12 is not what the archive has";
+  EXPECT_THAT(FindAlarm(inventory)->why, testing::Not(HasSubstr("may be the wrong one")));
+}
+
 TEST(FindAlarm, FollowsTheArchiveWhereOnlyOneMembersSnapshotIsInDoubt) {
   Inventory inventory = Of({Full(1, 10, 100), Segment(11, 25, 101, 250), Full(1, 20, 200)});
   inventory.objects.back().suspect = "revision 2 is not what full-10-100 has";
