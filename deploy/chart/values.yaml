@@ -52,6 +52,8 @@ restore:
   # Or a snapshot file: a volume, such as {persistentVolumeClaim: {claimName: snapshots}}, and the file's path in it.
   volume: {}
   file: ""
+  # A time, a revision or a file is restored only if the backups end by this time. Give the present one.
+  undoUntil: ""
 
 # A ServiceMonitor and a PrometheusRule, with these labels.
 monitoring:

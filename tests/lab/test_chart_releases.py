@@ -17,7 +17,7 @@ from test_docs import blocks
 pytestmark = pytest.mark.slow
 (PASSWORD_SECRET, INSTALL, TLS_SECRET, UPGRADE, DELETE_PODS, KEEPER_SECRET, PROTECTED, KEEPER_SECRET_AGAIN, EMPTY, DELETE_RECORD, SURVIVOR,
  CHECK_BITNAMI, UNINSTALL_BITNAMI) = map(textwrap.dedent, blocks("docs/helm.md", "bash"))
-_, SNAPSHOT_VALUES, BITNAMI_VALUES = map(yaml.safe_load, blocks("docs/helm.md", "yaml"))
+_, _, SNAPSHOT_VALUES, BITNAMI_VALUES = map(yaml.safe_load, blocks("docs/helm.md", "yaml"))
 START_INSTALL, START_UPGRADE = (command.replace(" --wait", "") for command in (INSTALL, UPGRADE))
 SECURITY = pytest.mark.parametrize("security", [{}, {"password": True}, {"tls": True}, {"password": True, "tls": True}],
                                    ids=["open", "password", "tls", "both"])
@@ -64,6 +64,10 @@ def scale(release, replicas):
     with release.step(f"{release.values['replicas']} -> {replicas}", replicas):
         release.values["replicas"] = replicas
         release.sh(UPGRADE)
+
+
+def now():
+    return time.strftime("%Y-%m-%dT%H:%M:%SZ", time.gmtime())
 
 
 def uids(release):
@@ -195,25 +199,39 @@ def test_an_emptied_release_goes_back_to_a_time(new_release):
     release = install(new_release(backups=True), 1)
     safe = await_backup(release)
     time.sleep(5)  # the keeper knows a revision's time only by when it saw it
-    release.values["restore"] = {"to": time.strftime("%Y-%m-%dT%H:%M:%SZ", time.gmtime())}
+    point = now()
     time.sleep(5)
     too_late = release.witness.acknowledged[release.witness.await_writes() - 1]
     await_backup(release)
     release.witness.expect_restore(safe)
     with release.step("back to a time", 1):
-        release.sh(EMPTY + INSTALL)
+        release.sh(EMPTY)
+        release.values["restore"] = {"to": point, "undoUntil": now()}
+        release.sh(INSTALL)
     assert too_late in release.lost
-    release.sh(DELETE_RECORD)  # the leader writes it again
     safe = await_backup(release)
 
     release.lose_volumes(0)
-    release.await_reason("etcd-0", release.values["restore"]["to"])
+    release.await_reason("etcd-0", "later than restore.undoUntil")
     assert_nobody_serves(release)
+    release.witness.expect_restore(safe)
+    del release.values["restore"]
+    with release.step("the value is taken out", 1):
+        release.sh(START_UPGRADE + DELETE_PODS)
+
+
+def test_a_point_that_was_set_on_a_running_release_undoes_nothing_later(new_release):
+    release = install(new_release(backups=True), 1)
+    await_backup(release)
+    release.values["restore"] = {"to": now(), "undoUntil": now()}
+    with release.step("the value does nothing", 1):
+        release.sh(f"{UPGRADE}kubectl rollout status statefulset/etcd --timeout=5m")
+    safe = await_backup(release)
 
     release.sh("kubectl delete namespace $NAMESPACE")
     release.create_namespace()
     release.sh(KEEPER_SECRET_AGAIN + START_INSTALL)
-    release.await_reason("etcd-0", "may be left over")
+    release.await_reason("etcd-0", "later than restore.undoUntil")
     assert_nobody_serves(release)
     release.witness.expect_restore(safe)
     del release.values["restore"]

@@ -57,14 +57,14 @@ def test_an_upgrade_renders_as_an_install_and_scaling_restarts_no_pod(chart):
     assert not re.search(r"\b(lookup|IsInstall|IsUpgrade|rand[A-Z]\w*|now|helm\.sh/hook)\b", "".join(path.read_text() for path in SOURCE.glob("templates/*")))
 
 
-@pytest.mark.parametrize("values", [{}, EVERYTHING, {**BACKUPS, "restore": {"to": TIME}}, {**BACKUPS, "restore": {"to": 123456789}}],
+@pytest.mark.parametrize("values", [{}, EVERYTHING, *({**BACKUPS, "restore": {"to": to, "undoUntil": TIME}} for to in (TIME, 123456789))],
                          ids=["default", "everything", "time", "revision"])
 def test_the_server_accepts_the_flags_and_every_file_is_mounted(chart, values):
     pod = pod_of(chart, values)
     member = pod["containers"][0]
     flags = [flag.replace("$(POD_NAME)", "etcd-0") for flag in member["args"]]
     assert "etcd Version" in run(f"{BIN}/engram", *flags, "--version")
-    assert "to" not in values.get("restore", {}) or f"--engram-restore={values['restore']['to']}" in flags
+    assert "to" not in values.get("restore", {}) or {f"--engram-restore={values['restore']['to']}", f"--engram-undo-until={TIME}"} <= set(flags)
     assert {mount["name"] for mount in member["volumeMounts"]} == {"data", *(volume["name"] for volume in pod["volumes"])}
     paths = [text for text in [flag.partition("=")[2] for flag in flags] + [variable.get("value", "") for variable in member["env"]] if text.startswith("/")]
     assert [path for path in paths if not any(path.startswith(f"{mount['mountPath']}/") for mount in member["volumeMounts"])] == []
@@ -130,6 +130,9 @@ def test_the_alerts_are_ours_and_get_their_jobs(chart, backups):
     ({"restore": {"to": 7}}, "set backups.secret"),
     ({**BACKUPS, "restore": {"to": "yesterday"}}, "give latest, never"),
     ({**BACKUPS, "restore": {"to": "2027-02-30T00:00:00Z"}}, "no time of the calendar"),
+    ({**BACKUPS, "restore": {"to": TIME}}, "Set restore.undoUntil"),
+    ({**BACKUPS, "restore": {"to": 7, "undoUntil": "now"}}, "give a time such as"),
+    ({**BACKUPS, "restore": {"to": 7, "undoUntil": "9999-01-01T00:00:00Z"}}, "in this century"),
     ({"restore": {"file": "a.db"}}, "needs both"),
     ({"restore": {"volume": SNAPSHOT["volume"]}}, "needs both"),
     ({"restore": {**SNAPSHOT, "to": "never"}}, "set only one"),

@@ -33,8 +33,13 @@
 {{- if not (regexMatch (printf "^(latest|never|[1-9][0-9]{0,17}|%s)$" $time) $to) }}
   {{- fail (printf "restore.to is %q: give latest, never, a revision, or a time such as 2027-01-08T14:30:00Z" $to) }}
 {{- end }}
-{{- if and (contains "T" $to) (toDate "2006-01-02T15:04:05Z07:00" $to).IsZero }}
-  {{- fail (printf "restore.to is %q, which is no time of the calendar" $to) }}
+{{- if not (regexMatch (printf "^(%s)?$" $time) .undoUntil) }}
+  {{- fail (printf "restore.undoUntil is %q: give a time such as 2027-01-08T15:00:00Z" .undoUntil) }}
+{{- end }}
+{{- range $key, $text := dict "to" $to "undoUntil" .undoUntil }}
+{{- if and (contains "T" $text) (or (toDate "2006-01-02T15:04:05Z07:00" $text).IsZero (not (hasPrefix "20" $text))) }}
+  {{- fail (printf "restore.%s is %q, which is no time of the calendar in this century" $key $text) }}
+{{- end }}
 {{- end }}
 {{- if ne (empty .file) (empty .volume) }}
   {{- fail "a snapshot needs both restore.volume and restore.file, its path in that volume" }}
@@ -48,12 +53,15 @@
 {{- if not (or $.Values.backups.secret (has $to (list "latest" "never"))) }}
   {{- fail (printf "restore.to is %s, but there are no backups to restore from: set backups.secret" $to) }}
 {{- end }}
+{{- if not (or .undoUntil (has $to (list "latest" "never"))) }}
+  {{- fail (printf "restore.to is %s, which undoes all later writes. Set restore.undoUntil to the present time, so that it can never undo more" $to) }}
+{{- end }}
 {{- end }}
 
 {{- $own := list
   "name" "data-dir" "wal-dir" "config-file" "force-new-cluster" "initial-cluster.*" "discovery.*" "listen-.*" ".*advertise-.*"
   "(peer-)?(auto-tls|client-cert-auth|trusted-ca-file|(client-)?(cert|key)-file)" "peer-cert-allowed-.*" ".*peer-skip-client-san-verification"
-  "engram-(statefulset|root-password-file|backups|restore|cluster-record|autopilot|autopilot-credentials-file)" "help" "h" "version" }}
+  "engram-(statefulset|root-password-file|backups|restore|undo-until|cluster-record|autopilot|autopilot-credentials-file)" "help" "h" "version" }}
 {{- range $flag, $_ := .Values.flags }}
 {{- if not (regexMatch "^[a-z][a-z0-9-]*$" $flag) }}
   {{- fail (printf "flags: %q is no flag's name; write it without dashes in front, as in {auto-compaction-retention: 1h}" $flag) }}

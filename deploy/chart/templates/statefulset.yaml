@@ -91,6 +91,9 @@ spec:
             {{- else }}
             - --engram-restore={{ include "engram.text" .Values.restore.to }}
             {{- end }}
+            {{- with .Values.restore.undoUntil }}
+            - --engram-undo-until={{ . }}
+            {{- end }}
             {{- if .Values.backups.secret }}
             - --engram-backups
             {{- end }}

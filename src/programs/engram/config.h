@@ -145,9 +145,10 @@ struct Config {
   std::string autopilot_credentials_file;
   std::string cluster_record;
   std::string statefulset;
-  std::string root_password_file;  // only with a StatefulSet, like the next two
+  std::string root_password_file;  // only with a StatefulSet, like the next three
   bool backups = false;
   std::string restore = "latest";
+  std::string undo_until;
   // CompactHashCheck is on by the operator's word, not only by autopilot's.
   bool asks_for_compaction_check = false;
   base::Duration scrub_interval = std::chrono::hours(24);

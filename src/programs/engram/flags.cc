@@ -456,6 +456,8 @@ std::vector<Flag> MakeFlags() {
       {"engram-restore", FlagType::kString, String(M(restore)), "", kUnsafe,
        "In a StatefulSet: what to restore if no pod has data: latest (default), never, a time, a "
        "revision or a snapshot's absolute path."},
+      {"engram-undo-until", FlagType::kString, String(M(undo_until)), "", kUnsafe,
+       "In a StatefulSet: a point or a snapshot is restored only if the backups end by this time."},
       {"engram-scrub-interval", FlagType::kDuration, Duration(M(scrub_interval)), "", kUnsafe,
        "How often the db and the WAL are read from the disk and verified (default 24h)."},
       {"engram-salvage-db", FlagType::kBool, Bool(M(salvage_db)), "", kUnsafe,

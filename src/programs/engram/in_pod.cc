@@ -8,6 +8,7 @@
 #include "base/go_text.h"
 #include "base/log.h"
 #include "base/status.h"
+#include "base/time_text.h"
 #include "peer_options.h"
 #include "pods/real_release.h"
 
@@ -24,7 +25,7 @@ absl::StatusOr<pods::Names> PodNamesOf(const Config& config) {
 absl::Status ValidatePodFlags(const Config& config) {
   constexpr auto kInvalid = absl::StatusCode::kInvalidArgument;
   if (config.statefulset.empty()) {
-    for (const char* flag : {"engram-root-password-file", "engram-backups", "engram-restore"}) {
+    for (const char* flag : {"engram-root-password-file", "engram-backups", "engram-restore", "engram-undo-until"}) {
       if (config.IsGiven(flag))
         return base::MakeStatus(kInvalid, "--{} needs --engram-statefulset", flag);
     }
@@ -46,6 +47,10 @@ absl::Status ValidatePodFlags(const Config& config) {
                             "snapshot; with --engram-backups, also a time or a revision",
                             base::GoQuote(restore));
   }
+  if (!config.undo_until.empty() && !base::ParseRfc3339(config.undo_until).has_value()) {
+    return base::MakeStatus(kInvalid, "--engram-undo-until {} must be a time such as 2027-01-08T15:00:00Z",
+                            base::GoQuote(config.undo_until));
+  }
   return PodNamesOf(config).status();
 }
 
@@ -56,7 +61,7 @@ absl::StatusOr<std::unique_ptr<InPod>> InPod::Create(const Config& config,
   absl::StatusOr<pods::KubeApi> api = pods::KubeApi::InPod(std::move(names), interrupt);
   if (!api.ok())
     return base::Annotate(api.status(), "--engram-statefulset needs a pod with a service account");
-  pods::PodOptions options{.names = api->names(), .restore = config.restore};
+  pods::PodOptions options{.names = api->names(), .restore = config.restore, .undo_until = base::ParseRfc3339(config.undo_until).value_or(base::Duration())};
   if (config.bcrypt_cost >= auth::kBcryptCostMin && config.bcrypt_cost <= auth::kBcryptCostMax)
     options.bcrypt_cost = static_cast<int>(config.bcrypt_cost);
   return std::make_unique<InPod>(

@@ -8,6 +8,7 @@
 #include <future>
 
 #include "base/status.h"
+#include "base/time_text.h"
 #include "ops/chart_backups.h"
 #include "ops/chart_secret.h"
 #include "source.h"
@@ -64,8 +65,11 @@ int RunChartBackups(const Invocation& invocation) {
   }
   const absl::StatusOr<ops::ChartBackups> found = looking.get();
   if (!found.ok()) return FailForPod(found.status());
-  constexpr std::string_view kWords[] = {"none\n", "live\n", "exist\n"};
-  Emit(kWords[static_cast<size_t>(*found)]);
+  if (found->kind == ops::ChartBackups::kExist) {
+    Emit(fmt::format("until {}\n", base::Rfc3339(found->end, 0)));
+  } else {
+    Emit(found->kind == ops::ChartBackups::kLive ? "live\n" : "none\n");
+  }
   return kOk;
 }
 
@@ -93,7 +97,7 @@ Command ChartCommand() {
                     .run = RunChartSecret},
                    {.name = "backups",
                     .usage = "",
-                    .summary = "Tell a pod without data what the store has: none, live or exist",
+                    .summary = "Tell a pod without data whether there are backups, and until when",
                     .run = RunChartBackups}},
       .run = RunGroup};
 }

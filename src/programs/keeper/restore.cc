@@ -41,9 +41,6 @@ constexpr FlagSpec kRestoreFlags[] = {
     {.name = "no-bump",
      .type = FlagType::kBool,
      .help = "keep the revision: existing clients may then see one revision with two contents"},
-    {.name = "current-timeline",
-     .type = FlagType::kBool,
-     .help = "refuse a point from before the cluster's last restore"},
     {.name = "from", .help = "read from this store only"},
     kTimelineFlag,
     kUnprovenFlag,
@@ -218,7 +215,6 @@ int RunRestore(const Invocation& invocation) {
                   .unproven = flags.Bool("unproven")},
       .owner = flags.String("owner"),
       .from_store = flags.String("from"),
-      .only_current_timeline = flags.Bool("current-timeline"),
       .on_plan = print_plan};
   const auto result = file.empty() ? ops::Restore(session.context(), request)
                                    : ops::RestoreSnapshotFile(session.context(), request, file);

@@ -230,6 +230,7 @@ def test_a_copy_from_before_the_others_joined_is_not_served_while_they_are_away(
     ("--engram-statefulset=kv --force-new-cluster", "--force-new-cluster does not go with"),
     ("--engram-statefulset=kv --engram-autopilot=false", "needs autopilot"),
     ("--engram-statefulset=kv --engram-restore=yesterday", "with --engram-backups, also a time"),
+    ("--engram-statefulset=kv --engram-undo-until=now", "must be a time such as"),
     ("--engram-statefulset=kv --name=kv-0 --initial-advertise-peer-urls=http://kv-0.test:2380", "needs a pod with a service account")])
 def test_wrong_flags_change_nothing(tmp_path, flags, reason):
     done = subprocess.run([ENGRAM, *flags.split()], cwd=tmp_path, env={}, capture_output=True, text=True, timeout=60)

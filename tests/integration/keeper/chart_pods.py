@@ -116,7 +116,7 @@ class Pod:
         return done
 
     def backups(self) -> str:
-        return str(self.ok("chart", "backups").out.removesuffix("\n"))
+        return str(self.ok("chart", "backups").out.split()[0])
 
     def start_sidecar(self) -> None:
         with open(self.folder / "sidecar.log", "ab") as log:

@@ -6,6 +6,7 @@ import socket
 import ssl
 import time
 from collections.abc import Iterator
+from datetime import datetime
 from pathlib import Path
 
 import pytest
@@ -14,7 +15,7 @@ from auth_testing import Caller, enable_auth, log_in, span
 from chart_pods import Operator, Pod, files_of
 from engram_testing import scratch, wait_for
 from fake_s3 import FakeS3, error
-from rig import DAMAGED, HOLE, KEY, OK, UNPROVEN, UNREACHABLE, UNSAFE, USAGE, Tls
+from rig import DAMAGED, KEY, OK, UNPROVEN, UNREACHABLE, UNSAFE, USAGE, Tls
 
 
 class Site:
@@ -142,7 +143,7 @@ def test_a_deleted_namespace_comes_back_with_its_data_and_users(site: Site) -> N
     site.await_verdicts(2)
     assert new.backups() == "live"
     old.stop()
-    assert new.backups() == "exist"
+    assert new.backups() == "until"
 
     for keeps_state_dir in (False, True):
         if keeps_state_dir:
@@ -150,7 +151,7 @@ def test_a_deleted_namespace_comes_back_with_its_data_and_users(site: Site) -> N
             shutil.rmtree(new.member.data_dir)
             new.remount()
             new.start_sidecar()
-            assert new.backups() == "exist"
+            assert new.backups() == "until"
         restored = new.restore()
         assert restored.code == OK, restored
         alice = log_in(new.member.start(), "alice")
@@ -161,22 +162,22 @@ def test_a_deleted_namespace_comes_back_with_its_data_and_users(site: Site) -> N
     assert site.operator.run("verify", "--all", "--deep").code == OK
 
 
-def test_a_point_from_before_the_last_restore_can_be_refused(site: Site) -> None:
+def test_the_backups_end_after_the_last_write_of_any_timeline(site: Site) -> None:
+    def write_and_stop(value: str) -> int:
+        before = time.time()
+        revision = pod.member.put("a/1", value)["header"]["revision"]
+        await_stored(pod, "a/1", value)
+        pod.stop()
+        pod.new_volume()
+        end = datetime.fromisoformat(pod.ok("chart", "backups").out.removeprefix("until ").strip())
+        assert before <= end.timestamp() <= time.time() + 1
+        return int(revision)
+
     pod = site.running_pod()
-    revision = pod.member.put("a/1", "second")["header"]["revision"]
-    await_stored(pod, "a/1", "second")
-
-    def attempt(name: str, *flags: str) -> int:
-        return int(pod.run("restore", "--to", revision, "--data-dir", str(pod.volume / name), *flags).code)
-
-    assert attempt("first", "--current-timeline") == OK
-    pod.stop()
-    pod.new_volume()
-    assert pod.restore(revision).code == OK
-    pod.member.start().put("a/1", "third")
+    assert pod.restore(str(write_and_stop("second"))).code == OK
+    pod.member.start()
     pod.start_sidecar()
-    await_stored(pod, "a/1", "third")
-    assert (attempt("again", "--current-timeline"), attempt("asked")) == (HOLE, OK)
+    write_and_stop("third")
 
 
 def test_doubt_is_never_none(site: Site) -> None:
@@ -194,7 +195,7 @@ def test_doubt_is_never_none(site: Site) -> None:
     site.s3.quirk = lambda request: error(404, "NoSuchBucket")
     fails(UNREACHABLE, "bucket")
     site.s3.quirk = lambda request: None
-    assert pod.backups() == "exist"
+    assert pod.backups() == "until"
 
     stranger = Operator(site.folder / "stranger", site.s3)
     assert stranger.run("chart", "secret", "--name", "shop", *stranger.store).code == UNSAFE
@@ -260,7 +261,7 @@ def test_new_keys_read_the_earlier_backups_and_go_on(site: Site, flags: list[str
     pod.stop()
 
     fresh = site.pod(site.operator.secret(), namespace="two")
-    assert fresh.backups() == "exist"
+    assert fresh.backups() == "until"
     assert fresh.ok("get", "a/1", "--at", "2").out.strip() == "first"
     fresh.ok("verify", "--all", "--deep")
     verified = site.operator.run("verify", "--all", "--deep")

@@ -144,13 +144,13 @@ absl::Status SimRelease::ReachBucket() {
 }
 
 absl::StatusOr<pods::Backups> SimRelease::FindBackups() {
-  if (!outside_.has_keeper) return pods::Backups::kNone;
+  if (!outside_.has_keeper) return pods::Backups{};
   RETURN_IF_ERROR(ReachBucket());
-  if (world_.now() < outside_.other_cluster_lives_until) return pods::Backups::kLive;
-  return outside_.backup.has_value() ? pods::Backups::kExist : pods::Backups::kNone;
+  if (world_.now() < outside_.other_cluster_lives_until) return pods::Backups{pods::Backups::kLive};
+  return pods::Backups{outside_.backup.has_value() ? pods::Backups::kExist : pods::Backups::kNone};
 }
 
-absl::Status SimRelease::Restore(const std::string&, bool, const std::string& dir) {
+absl::Status SimRelease::Restore(const std::string&, const std::string& dir) {
   RETURN_IF_ERROR(ReachBucket());
   if (!outside_.backup.has_value()) return absl::NotFoundError("there is no backup");
   pod_.disk().Put(kDownloadPath, *outside_.backup);

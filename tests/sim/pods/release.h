@@ -54,8 +54,7 @@ class SimRelease final : public pods::Release {
   absl::Status WriteRecord(const pods::Record& record) override;
   pods::PeerStates Ask(const std::set<int>& ordinals) override;
   absl::StatusOr<pods::Backups> FindBackups() override;
-  absl::Status Restore(const std::string& source, bool may_be_used,
-                       const std::string& dir) override;
+  absl::Status Restore(const std::string& source, const std::string& dir) override;
   absl::StatusOr<std::optional<std::string>> RootPassword() override;
   absl::Status Pause(Duration duration) override;
 

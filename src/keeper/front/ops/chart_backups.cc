@@ -71,6 +71,15 @@ bool IsReadableSnapshot(const Backups& backups, const catalog::Object& object) {
          (object.recipients->empty() || std::ranges::any_of(*object.recipients, has_identity));
 }
 
+catalog::Time EndOfBackups(const catalog::Inventory& inventory) {
+  catalog::Time end{0};
+  for (const catalog::Object& object : inventory.objects) {
+    if (object.kind == catalog::Kind::kFull || object.kind == catalog::Kind::kSegment)
+      end = std::max(end, object.last_seen.to);
+  }
+  return std::chrono::ceil<std::chrono::seconds>(end);
+}
+
 // Also one of which only a delete marker is left.
 absl::StatusOr<bool> HasAnyTimeline(const Context& context, const Backups& backups) {
   for (const ledger::ReadableStore& store : backups.readable()) {
@@ -102,14 +111,14 @@ absl::StatusOr<ChartBackups> FindChartBackups(const Context& context) {
                                name));
   }
   ASSIGN_OR_RETURN(const bool live, AnotherClusterIsLive(context, backups));
-  if (live) return ChartBackups::kLive;
+  if (live) return ChartBackups{ChartBackups::kLive};
   if (std::ranges::any_of(backups.inventory().objects, [&](const catalog::Object& object) {
         return IsReadableSnapshot(backups, object);
       })) {
-    return ChartBackups::kExist;
+    return ChartBackups{ChartBackups::kExist, EndOfBackups(backups.inventory())};
   }
   ASSIGN_OR_RETURN(const bool began, HasAnyTimeline(context, backups));
-  if (!began) return ChartBackups::kNone;
+  if (!began) return ChartBackups{ChartBackups::kNone};
   return Failure(
       kDamaged,
       fmt::format("a cluster was backed up as `{}`, but the store has no snapshot that these "

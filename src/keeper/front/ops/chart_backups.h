@@ -8,10 +8,14 @@
 
 namespace ops {
 
-enum class ChartBackups {
-  kNone,   // no keeper has begun to back up a cluster of this name
-  kLive,   // a keeper runs, and its last verdict had a quorum
-  kExist,  // there is a snapshot that these keys trust and decrypt
+struct ChartBackups {
+  enum Kind {
+    kNone,   // no keeper has begun to back up a cluster of this name
+    kLive,   // a keeper runs, and its last verdict had a quorum
+    kExist,  // there is a snapshot that these keys trust and decrypt
+  };
+  Kind kind = kNone;
+  catalog::Time end{0};  // kExist: a whole second, after which no timeline has a state
 };
 
 // Writes nothing. Requires a signing key.

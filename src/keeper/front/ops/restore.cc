@@ -42,13 +42,6 @@ absl::StatusOr<RestoreResult> Restore(const Context& context, const RestoreReque
   ASSIGN_OR_RETURN(const auto timeline, ParseTimeline(request.point.timeline));
   ASSIGN_OR_RETURN(const catalog::RestorePoint point,
                    FindPoint(context, backups, target, timeline, ChoiceOf(request.point)));
-  if (request.only_current_timeline &&
-      point.timeline != catalog::TimelinesOf(backups.inventory()).back()) {
-    return Failure(kGap,
-                   "the cluster was restored or rebuilt after that point, so the request may be "
-                   "left over, and would undo all that came since. Restore `latest`. To go back "
-                   "all the same, do so from the cluster that this gives");
-  }
 
   const restore::Live live =
       LiveMembers(context, agent::ExpectedMarks(backups.inventory(), std::nullopt));

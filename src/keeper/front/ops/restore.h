@@ -20,7 +20,6 @@ struct RestoreRequest {
   restore::Options options;  // `owner` is set from the field below
   std::string owner;         // "USER[:GROUP]"; empty: see restore::LikelyOwner
   std::string from_store;    // empty: any
-  bool only_current_timeline = false;
   // Called before anything is fetched. May be empty.
   std::function<void(const restore::Plan&, const restore::Loss&)> on_plan;
 };

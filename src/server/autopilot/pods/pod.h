@@ -26,6 +26,7 @@ inline constexpr base::Duration kStayTimeMax = std::chrono::seconds(50);
 struct PodOptions {
   Names names;
   std::string restore = kRestoreLatest;
+  base::Duration undo_until{};
   int bcrypt_cost = 10;
 };
 

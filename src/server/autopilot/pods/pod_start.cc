@@ -91,7 +91,7 @@ class Pod::Starter {
   }
 
   StartFacts Observe() {
-    StartFacts facts{.restore = pod_.options_.restore, .backups = backups_};
+    StartFacts facts{.restore = pod_.options_.restore, .backups = backups_, .undo_until = pod_.options_.undo_until, .now = pod_.clock_.Wall()};
     // The pod may have moved its files aside.
     if (!base::Exists(files_, member::PathsOf(options_).member_dir)) found_.reset();
     // Reading them may take long, and they do not change while they are a fault's.
@@ -135,7 +135,7 @@ class Pod::Starter {
             replace::TryToJoinAsPod(*data_, UrlsWithQuorum(names_, around), others_, &options_));
         return StartKind::kJoin;
       case StartStep::kRestore:
-        RETURN_IF_ERROR(is_staged_ ? PublishRestore(around) : StageRestore(around));
+        RETURN_IF_ERROR(is_staged_ ? PublishRestore(around) : StageRestore());
         return std::nullopt;
       case StartStep::kFound:
         RETURN_IF_ERROR(Found(around));
@@ -200,15 +200,15 @@ class Pod::Starter {
     return absl::OkStatus();
   }
 
-  absl::Status StageRestore(const Surroundings& around) {
+  absl::Status StageRestore() {
     const std::string& source = pod_.options_.restore;
     LOG_WARN("autopilot restores the cluster, since no pod has data", {"source", source});
     RETURN_IF_ERROR(base::RemoveTree(files_, staging_));
     RETURN_IF_ERROR(base::MakeDirectoriesDurably(files_, options_.data_dir, 0700));
     RETURN_IF_ERROR(base::Annotate(
-        release_.Restore(source, /*may_be_used=*/!RemembersRestores(around), staging_),
+        release_.Restore(source, staging_),
         fmt::format("restoring {} failed. Run no restore in the pod: if a point must be chosen, "
-                    "put its time into restore.to and delete the pods. The cause",
+                    "set restore.to and restore.undoUntil, and delete the pods. The cause",
                     source)));
     is_staged_ = true;
     return absl::OkStatus();

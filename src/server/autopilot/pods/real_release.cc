@@ -15,6 +15,7 @@
 #include "base/process.h"
 #include "base/random.h"
 #include "base/status.h"
+#include "base/time_text.h"
 #include "pods/table.h"
 
 namespace pods {
@@ -58,20 +59,21 @@ class RealRelease final : public Release {
   }
 
   absl::StatusOr<Backups> FindBackups() override {
-    if (!options_.has_keeper) return Backups::kNone;
-    ASSIGN_OR_RETURN(const std::string word, Run({"engram-keeper", "chart", "backups"}));
-    if (word == "none") return Backups::kNone;
-    if (word == "exist") return Backups::kExist;
-    if (word == "live") return Backups::kLive;
+    if (!options_.has_keeper) return Backups{Backups::kNone};
+    ASSIGN_OR_RETURN(const std::string line, Run({"engram-keeper", "chart", "backups"}));
+    if (line == "none") return Backups{Backups::kNone};
+    if (line == "live") return Backups{Backups::kLive};
+    if (constexpr std::string_view kUntil = "until "; line.starts_with(kUntil)) {
+      if (const auto end = base::ParseRfc3339(line.substr(kUntil.size())))
+        return Backups{Backups::kExist, *end};
+    }
     return absl::InternalError("'engram-keeper chart backups' has printed something unknown");
   }
 
-  absl::Status Restore(const std::string& source, bool may_be_used,
-                       const std::string& dir) override {
+  absl::Status Restore(const std::string& source, const std::string& dir) override {
     const Names& names = api_.names();
     std::vector<std::string> command = {"engram-keeper", "restore",
                                         "--to=" + (source == kRestoreLatest ? "proven" : source)};
-    if (may_be_used && source != kRestoreLatest) command.emplace_back("--current-timeline");
     if (IsSnapshotFile(source)) {
       command = {"engramutl",
                  "snapshot",

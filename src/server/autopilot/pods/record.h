@@ -17,7 +17,7 @@ inline constexpr char kSurvivorAnnotation[] = "engram/survivor";
 
 struct Record {
   uint64_t cluster_id = 0;
-  std::string restored;  // the last --engram-restore that it came from or ran with
+  std::string restored;  // the --engram-restore that it came from, or a file that it ran with
   bool served = false;   // set before its first client
   // Ordinals by member id. A member is here before it votes, and until it is known to be removed.
   std::map<uint64_t, int> members;

@@ -14,10 +14,14 @@
 
 namespace pods {
 
-enum class Backups : uint8_t {
-  kNone,  // or the release has no keeper
-  kExist,
-  kLive,  // another cluster runs, and backs up under this release's name
+struct Backups {
+  enum Kind : uint8_t {
+    kNone,  // or the release has no keeper
+    kExist,
+    kLive,  // another cluster runs, and backs up under this release's name
+  };
+  Kind kind = kNone;
+  base::Duration end{};  // kExist: they have nothing from after this wall time
 };
 
 class Release {
@@ -36,10 +40,8 @@ class Release {
   // These two may take long.
   virtual absl::StatusOr<Backups> FindBackups() = 0;
   // Makes `dir`, which does not exist, the durable data directory of a new cluster of this pod
-  // alone. `source` is an --engram-restore. With `may_be_used`, a point fails if the backups have a
-  // restore after it.
-  virtual absl::Status Restore(const std::string& source, bool may_be_used,
-                               const std::string& dir) = 0;
+  // alone. `source` is an --engram-restore.
+  virtual absl::Status Restore(const std::string& source, const std::string& dir) = 0;
 
   // Empty if the release asks for no auth.
   virtual absl::StatusOr<std::optional<std::string>> RootPassword() = 0;

@@ -9,6 +9,7 @@
 
 #include "base/go_text.h"
 #include "base/status.h"
+#include "base/time_text.h"
 
 namespace pods {
 namespace {
@@ -97,42 +98,53 @@ std::optional<StartDecision> WaitForHolders(const Names& names, const StartFacts
       fmt::join(unusable, ", "), DeleteRecordCommand(names));
 }
 
+// Values outlast the wish that they express. So a point or a file undoes only what a person has
+// given up with it, and that cannot include the future.
+StartDecision DecideGoingBack(const Names& names, const StartFacts& facts) {
+  const Record* const record = facts.around.known_record();
+  if (IsSnapshotFile(facts.restore) && record != nullptr && record->served &&
+      record->restored == facts.restore) {
+    return WaitToStart(
+        "the values ask to restore {}, but a cluster has run with that value, whose writes it "
+        "would undo. For the newest backup, take it out of the values and delete the pods. To "
+        "restore it all the same, run: {} patch configmap {} -p "
+        "'{{\"data\":{{\"restored\":\"\"}}}}'",
+        base::GoQuote(facts.restore), Kubectl(names), names.Record());
+  }
+  const Backups& backups = **facts.backups;
+  if (backups.kind == Backups::kNone) return {.step = StartStep::kRestore};
+  if (facts.undo_until < backups.end) {
+    return WaitToStart(
+        "the values ask to restore {0}, but the backups go on until {1}, which is later than "
+        "restore.undoUntil. For the newest backup, take the restore out of the values. To give up "
+        "all that came after {0}, set restore.undoUntil to {1}. Then delete the pods",
+        base::GoQuote(facts.restore), base::Rfc3339(backups.end, 0));
+  }
+  if (facts.undo_until <= std::max(facts.now, backups.end)) return {.step = StartStep::kRestore};
+  return WaitToStart(
+      "restore.undoUntil is in the future. Set it to {}, where the backups end, and delete the pods",
+      base::Rfc3339(backups.end, 0));
+}
+
 // No pod has data, and this is pod 0.
 StartDecision DecideOrigin(const Names& names, const StartFacts& facts) {
   if (!facts.backups.has_value()) return {.step = StartStep::kFindBackups};
   if (!facts.backups->ok())
     return WaitToStart("the backups cannot be read: {}", base::Message(facts.backups->status()));
-  const Backups backups = **facts.backups;
+  const Backups::Kind backups = (*facts.backups)->kind;
   if (backups == Backups::kLive) {
     return WaitToStart(
         "another running cluster backs up under this release's name. Stop it, or make this "
         "release's Secret with another --name. One that was killed counts for a few minutes");
   }
-  const Record* const record = facts.around.known_record();
-  if (NamesAPoint(facts.restore)) {
-    if (record != nullptr && record->served && record->restored == facts.restore) {
-      return WaitToStart(
-          "the values ask to restore {}, but a cluster has run with that value, whose writes it "
-          "would undo. For the newest backup, take it out of the values and delete the pods. To "
-          "restore it all the same, run: {} patch configmap {} -p "
-          "'{{\"data\":{{\"restored\":\"\"}}}}'",
-          base::GoQuote(facts.restore), Kubectl(names), names.Record());
-    }
-    if (IsSnapshotFile(facts.restore) && backups == Backups::kExist &&
-        !RemembersRestores(facts.around)) {
-      return WaitToStart(
-          "the values name a snapshot file, but there are backups, which may be newer. To restore "
-          "those, take the file out of the values and delete the pods. To use the file, make this "
-          "release's Secret with another --name");
-    }
-    return {.step = StartStep::kRestore};
-  }
+  if (NamesAPoint(facts.restore)) return DecideGoingBack(names, facts);
   if (backups == Backups::kExist) {
     if (facts.restore == kRestoreLatest) return {.step = StartStep::kRestore};
     return WaitToStart(
         "no pod has data, and there are backups, but the values say never to restore. Set what to "
         "restore, and delete the pods");
   }
+  const Record* const record = facts.around.known_record();
   if (record == nullptr || record->is_only_begun()) return {.step = StartStep::kFound};
   return WaitToStart(
       "this release has had data, but its pods' volumes are empty and there are no backups. Put "
@@ -290,10 +302,6 @@ std::set<std::string> UrlsWithQuorum(const Names& names, const Surroundings& aro
   return urls;
 }
 
-bool RemembersRestores(const Surroundings& around) {
-  return around.known_record() != nullptr && !around.known_record()->is_only_begun();
-}
-
 StartDecision DecideStart(const Names& names, const StartFacts& facts) {
   if (facts.own == Holding::kFiles) return {.step = StartStep::kStart};
   if (auto unread = Unread(names, facts.around)) return {.reason = *std::move(unread)};
@@ -308,7 +316,7 @@ StartDecision DecideStart(const Names& names, const StartFacts& facts) {
 }
 
 Record RecordAfter(Record record, const Names& names, const MemberFacts& facts) {
-  if (NamesAPoint(facts.restore)) record.restored = facts.restore;
+  if (IsSnapshotFile(facts.restore)) record.restored = facts.restore;
   return Updated(std::move(record), names, facts.own.cluster_id, *facts.view);
 }
 

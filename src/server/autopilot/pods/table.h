@@ -46,14 +46,15 @@ struct StartFacts {
   Surroundings around;
   std::string restore = kRestoreLatest;
   std::optional<absl::StatusOr<Backups>> backups;  // empty until kFindBackups
+  // Wall times. A point or a file may undo what was backed up until the first.
+  base::Duration undo_until{};
+  base::Duration now{};
 };
 enum class StartStep : uint8_t { kStart, kMoveAside, kJoin, kFindBackups, kRestore, kFound, kWait };
 struct StartDecision {
   StartStep step = StartStep::kWait;
   std::string reason;  // to wait, with what a person can do
 };
-// Whether the record would show that --engram-restore was used. It does not outlive its namespace.
-bool RemembersRestores(const Surroundings& around);
 StartDecision DecideStart(const Names& names, const StartFacts& facts);
 
 struct MemberFacts {
@@ -79,8 +80,8 @@ struct RunDecision {
   uint64_t member = 0;
   std::string reason;  // to wait or retire
 };
-// What the member makes of `record`. A point or a file in its values then counts as used, also if
-// the cluster did not come from it: a later restore of that would undo what is written now.
+// What the member makes of `record`. A file in its values then counts as used, also if the cluster
+// did not come from it: without backups, nothing else shows that a later restore would undo writes.
 Record RecordAfter(Record record, const Names& names, const MemberFacts& facts);
 RunDecision DecideRun(const Names& names, const MemberFacts& facts);
 

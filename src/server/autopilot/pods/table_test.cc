@@ -18,6 +18,9 @@ using MaybeRecord = absl::StatusOr<std::optional<Record>>;
 constexpr uint64_t kCluster = 0xc1;
 constexpr uint64_t kOtherCluster = 0xc2;
 constexpr char kTime[] = "2027-01-08T14:30:00Z";
+constexpr char kFile[] = "/a.db";
+constexpr base::Duration kBackupsEnd = std::chrono::hours(1);
+constexpr Backups kSomeBackups{Backups::kExist, kBackupsEnd};
 
 constexpr uint64_t IdOf(int ordinal) { return 0x10 + static_cast<uint64_t>(ordinal); }
 
@@ -81,8 +84,8 @@ std::vector<Surroundings> EverySurroundingsOf(int own) {
       Record{.cluster_id = kOtherCluster, .served = true},
       Record{.cluster_id = kCluster, .members = {{IdOf(own), own}}},
       Record{.cluster_id = kCluster, .served = true, .members = {{IdOf(own), own}, {0x99, 1}}},
-      Record{.cluster_id = kCluster, .restored = kTime},
-      Record{.cluster_id = kCluster, .restored = kTime, .served = true}};
+      Record{.cluster_id = kCluster, .restored = kFile},
+      Record{.cluster_id = kCluster, .restored = kFile, .served = true}};
   std::vector<Surroundings> all;
   for (const absl::StatusOr<int>& replicas :
        std::vector<absl::StatusOr<int>>{Down(), absl::NotFoundError("deleted"), 0, 1, 2, 3}) {
@@ -122,21 +125,21 @@ bool KeepsStartRules(int ordinal, const StartFacts& facts, const StartDecision& 
   if (ordinal != 0 || facts.own != Holding::kNothing || CountPeers(around, IsEmpty) != 2)
     return false;
   if (decision.step == StartStep::kFindBackups) return !facts.backups.has_value();
-  if (!facts.backups.has_value() || !facts.backups->ok() || **facts.backups == Backups::kLive)
+  if (!facts.backups.has_value() || !facts.backups->ok() || (*facts.backups)->kind == Backups::kLive)
     return false;
   const Record record = around.record->value_or(Record());
-  if (decision.step == StartStep::kFound) {
-    return **facts.backups == Backups::kNone && facts.restore != kTime && !record.served &&
-           record.restored.empty();
-  }
-  if (facts.restore == kTime) return !record.served || record.restored != kTime;
-  return facts.restore == kRestoreLatest && **facts.backups == Backups::kExist;
+  const bool has_backups = (*facts.backups)->kind == Backups::kExist;
+  const bool goes_back = facts.restore == kTime || facts.restore == kFile;
+  if (decision.step == StartStep::kFound)
+    return !has_backups && !goes_back && !record.served && record.restored.empty();
+  if (!goes_back) return facts.restore == kRestoreLatest && has_backups;
+  return (!has_backups || facts.undo_until == kBackupsEnd) &&
+         (!record.served || record.restored != facts.restore);
 }
 
 TEST(PodTable, AStartKeepsTheRulesForEveryInput) {
   const std::vector<std::optional<absl::StatusOr<Backups>>> backups = {
-      std::nullopt, absl::StatusOr<Backups>(Down()), Backups::kNone, Backups::kExist,
-      Backups::kLive};
+      std::nullopt, absl::StatusOr<Backups>(Down()), Backups{}, kSomeBackups, Backups{Backups::kLive}};
   std::set<StartStep> taken;
   for (const int ordinal : {0, 2}) {
     const Names names = NamesOf(ordinal);
@@ -144,10 +147,11 @@ TEST(PodTable, AStartKeepsTheRulesForEveryInput) {
       StartFacts facts{.around = around};
       for (const Holding own :
            {Holding::kFiles, Holding::kNothing, Holding::kDamaged, Holding::kRemoved}) {
-        for (size_t i = 0; i < 3 * backups.size(); ++i) {
+        for (size_t i = 0; i < 8 * backups.size(); ++i) {
           facts.own = own;
-          facts.restore = std::array{kRestoreLatest, kRestoreNever, kTime}[i % 3];
-          facts.backups = backups[i / 3];
+          facts.restore = std::array{kRestoreLatest, kRestoreNever, kTime, kFile}[i % 4];
+          facts.undo_until = i % 8 < 4 ? kBackupsEnd : base::Duration();
+          facts.backups = backups[i / 8];
           const StartDecision decision = DecideStart(names, facts);
           ASSERT_TRUE(KeepsStartRules(ordinal, facts, decision))
               << "step " << static_cast<int>(decision.step) << " of pod " << ordinal;
@@ -255,26 +259,38 @@ TEST(PodTable, AMemberDoubtsItselfOnlyBesideAnotherQuorum) {
   }
 }
 
-TEST(PodTable, AFileDoesNotReplaceBackupsUnlessTheRecordShowsThatItIsNew) {
-  StartFacts facts{
-      .around = {1, std::optional<Record>(), {}}, .restore = "/a.db", .backups = Backups::kExist};
-  EXPECT_EQ(DecideStart(NamesOf(0), facts).step, StartStep::kWait);
-  facts.around.record = Record{.served = true};
-  EXPECT_EQ(DecideStart(NamesOf(0), facts).step, StartStep::kRestore);
+TEST(PodTable, GoingBackUndoesOnlyWhatAPersonHasGivenUp) {
+  constexpr std::chrono::seconds kSecond(1);
+  for (const char* source : {kTime, "7", kFile}) {
+    StartFacts facts{.around = {1, std::optional<Record>(), {}},
+                     .restore = source,
+                     .backups = kSomeBackups,
+                     .undo_until = kBackupsEnd - kSecond,
+                     .now = 2 * kBackupsEnd};
+    EXPECT_THAT(DecideStart(NamesOf(0), facts).reason,
+                HasSubstr("set restore.undoUntil to 1970-01-01T01:00:00Z"));
+    facts.undo_until = facts.now;
+    EXPECT_EQ(DecideStart(NamesOf(0), facts).step, StartStep::kRestore);
+    facts.undo_until += kSecond;
+    EXPECT_THAT(DecideStart(NamesOf(0), facts).reason, HasSubstr("in the future"));
+    facts.now = {};
+    facts.undo_until = kBackupsEnd;
+    EXPECT_EQ(DecideStart(NamesOf(0), facts).step, StartStep::kRestore) << "a clock was ahead";
+  }
 }
 
-TEST(PodTable, APointThatAClusterHasRunWithIsNotRestored) {
+TEST(PodTable, AFileThatAClusterHasRunWithIsNotRestored) {
   const MemberFacts running{
       .own = Running(0, true),
       .leader = IdOf(0),
       .view = Voters(1),
       .around = {1, Record{.cluster_id = kCluster, .served = true, .members = {{IdOf(0), 0}}}, {}},
-      .restore = kTime};
+      .restore = kFile};
   EXPECT_EQ(DecideRun(NamesOf(0), running).step, RunStep::kUpdateRecord);
   for (const Record& before : {*running.around.known_record(), Record()}) {
     const StartFacts emptied{.around = {1, RecordAfter(before, NamesOf(0), running), {}},
-                             .restore = kTime,
-                             .backups = Backups::kExist};
+                             .restore = kFile,
+                             .backups = Backups{}};
     EXPECT_THAT(DecideStart(NamesOf(0), emptied).reason, HasSubstr("has run with that value"));
   }
 }
@@ -288,8 +304,7 @@ TEST(PodTable, AMemberUnderAnotherUrlSaysSoAndDoesNotServe) {
 }
 
 TEST(PodTable, AbsentMembersKeepALonePodFromRestoring) {
-  const StartFacts facts{.around = {1, Served(), {{1, Down()}, {2, Down()}}},
-                         .backups = Backups::kExist};
+  const StartFacts facts{.around = {1, Served(), {{1, Down()}, {2, Down()}}}, .backups = kSomeBackups};
   EXPECT_THAT(DecideStart(NamesOf(0), facts).reason, HasSubstr("Set them to 3"));
 }
 
