@@ -101,6 +101,7 @@ namespace sim {
   X(kRemovals, "step: remove a member beyond the replicas") \
   X(kHandOvers, "step: hand over") \
   X(kSurvivors, "step: go on as the survivor") \
+  X(kSurvivorsBehind, "survivors that were known to lack writes") \
   X(kRetirements, "step: retire") \
   X(kScalings, "changes of the replicas") \
   X(kRollingRestarts, "rolling restarts") \

@@ -25,7 +25,8 @@ absl::StatusOr<pods::Names> PodNamesOf(const Config& config) {
 absl::Status ValidatePodFlags(const Config& config) {
   constexpr auto kInvalid = absl::StatusCode::kInvalidArgument;
   if (config.statefulset.empty()) {
-    for (const char* flag : {"engram-root-password-file", "engram-backups", "engram-restore", "engram-undo-until"}) {
+    for (const char* flag :
+         {"engram-root-password-file", "engram-backups", "engram-restore", "engram-undo-until"}) {
       if (config.IsGiven(flag))
         return base::MakeStatus(kInvalid, "--{} needs --engram-statefulset", flag);
     }
@@ -48,7 +49,8 @@ absl::Status ValidatePodFlags(const Config& config) {
                             base::GoQuote(restore));
   }
   if (!config.undo_until.empty() && !base::ParseRfc3339(config.undo_until).has_value()) {
-    return base::MakeStatus(kInvalid, "--engram-undo-until {} must be a time such as 2027-01-08T15:00:00Z",
+    return base::MakeStatus(kInvalid,
+                            "--engram-undo-until {} must be a time such as 2027-01-08T15:00:00Z",
                             base::GoQuote(config.undo_until));
   }
   return PodNamesOf(config).status();
@@ -61,7 +63,10 @@ absl::StatusOr<std::unique_ptr<InPod>> InPod::Create(const Config& config,
   absl::StatusOr<pods::KubeApi> api = pods::KubeApi::InPod(std::move(names), interrupt);
   if (!api.ok())
     return base::Annotate(api.status(), "--engram-statefulset needs a pod with a service account");
-  pods::PodOptions options{.names = api->names(), .restore = config.restore, .undo_until = base::ParseRfc3339(config.undo_until).value_or(base::Duration())};
+  pods::PodOptions options{
+      .names = api->names(),
+      .restore = config.restore,
+      .undo_until = base::ParseRfc3339(config.undo_until).value_or(base::Duration())};
   if (config.bcrypt_cost >= auth::kBcryptCostMin && config.bcrypt_cost <= auth::kBcryptCostMax)
     options.bcrypt_cost = static_cast<int>(config.bcrypt_cost);
   return std::make_unique<InPod>(

@@ -8,6 +8,7 @@ import signal
 import ssl
 import subprocess
 import threading
+import urllib.request
 from pathlib import Path
 
 import private_dns
@@ -75,6 +76,10 @@ class Pod(Server):
 
     def has_the_key(self):
         return self.call("/v3/kv/range", {"key": b64("key")})[0] != 200 and "kvs" in self.as_root("kv/range", {"key": b64("key")})
+
+    def revision_for_peers(self):
+        with urllib.request.urlopen(urllib.request.Request(f"http://{self.address}:2380/members/hashkv", b"{}", method="GET"), timeout=10) as response:
+            return json.load(response)["header"]["revision"]
 
     def lose_volume(self):
         self.kill()
@@ -221,6 +226,62 @@ def puts_a_copy_back(resolver):
 
 def test_a_copy_from_before_the_others_joined_is_not_served_while_they_are_away():
     private_dns.run(puts_a_copy_back)
+
+
+def write_and_await_record(api, pod):
+    revision = int(pod.as_root("kv/put", {"key": b64("key")})["header"]["revision"])
+    wait_for("the record's position", lambda: int(api.record["data"]["position"].split()[1]) >= revision, seconds=60)
+    return revision
+
+
+def puts_a_copy_with_the_same_members_back(resolver):
+    with release(resolver, 1) as (api, (pod, *_)):
+        serve(pod)
+        for name in "ab":
+            pod.as_root("kv/put", {"key": b64(name), "lease": pod.as_root("lease/grant", {"TTL": 5})["ID"]})
+        pod.stop()
+        copy = shutil.copytree(pod.data_dir, f"{pod.data_dir}.copy")
+        serve(pod)
+        revision = write_and_await_record(api, pod)
+
+        pod.lose_volume()
+        Path(copy).rename(pod.data_dir)
+        pod.start(wait=False).await_text(f"lacks the cluster's revision {revision}")
+        wait_for("its leases to expire", lambda: pod.revision_for_peers() > revision, seconds=60)
+        for api.is_down in (False, True):
+            pod.kill()
+            pod.start(wait=False).await_text("an old copy")
+            assert not pod.says(SERVES)
+        api.record, api.is_down = None, False
+        pod.await_text(SERVES)
+        assert not pod.has_the_key() and "kvs" not in pod.as_root("kv/range", {"key": b64("b")})
+
+
+def test_an_older_copy_with_the_same_members_waits_for_a_person():
+    private_dns.run(puts_a_copy_with_the_same_members_back)
+
+
+def names_a_survivor_that_was_down(resolver):
+    with release(resolver, 3) as (api, (first, second, third)):
+        serve(first, second, third)
+        third.stop()
+        write_and_await_record(api, first)
+        for pod in (first, second):
+            pod.kill()
+        api.record["metadata"]["annotations"] = {"engram/survivor": "kv-2"}
+        for pod in (first, second):
+            shutil.rmtree(pod.data_dir)
+            pod.start(wait=False)
+        third.start(wait=False).await_text("engram/survivor=kv-2:behind")
+        assert not third.says(SERVES)
+        api.record["metadata"]["annotations"] = {"engram/survivor": "kv-2:behind"}
+        for pod in (third, first, second):
+            pod.await_text(SERVES)
+        assert not first.has_the_key()
+
+
+def test_a_survivor_that_lacks_writes_needs_more_than_the_routine_step():
+    private_dns.run(names_a_survivor_that_was_down)
 
 
 @pytest.mark.parametrize(("flags", "reason"), [

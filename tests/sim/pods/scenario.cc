@@ -263,12 +263,12 @@ class PodScenario {
 
   // --- a person ---
 
-  void NameSurvivor(int ordinal) {
+  void NameSurvivor(int ordinal, const std::string& remark = "") {
     if (!outside_.record.has_value()) return;
     world_.Trace("--- a person names p-{} as the survivor", ordinal);
     checker_.OnSurvivorNamed(ordinal);
     pods::Record record = *outside_.record;
-    record.survivor = Pod(ordinal).name();
+    record.survivor = Pod(ordinal).name() + remark;
     outside_.Store(std::move(record));
   }
 
@@ -283,9 +283,12 @@ class PodScenario {
     if (const int replicas = after("Set them to "); replicas > outside_.replicas) {
       Scale(replicas);
     } else if (const int survivor = after("survivor=p-"); survivor >= 0) {
-      if (!outside_.record.has_value() || outside_.record->survivor == Pod(survivor).name())
+      const std::string remark = reason.contains(":behind") ? ":behind" : "";
+      if (!outside_.record.has_value() ||
+          outside_.record->survivor == Pod(survivor).name() + remark)
         return false;
-      NameSurvivor(survivor);
+      if (!remark.empty()) world_.Note(Count::kSurvivorsBehind);
+      NameSurvivor(survivor, remark);
     } else if (reason.contains("To start an empty cluster instead")) {
       if (!outside_.record.has_value()) return false;
       world_.Trace("--- a person deletes the record");

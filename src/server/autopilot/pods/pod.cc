@@ -4,6 +4,7 @@
 #include <set>
 #include <utility>
 
+#include "absl/strings/numbers.h"
 #include "base/bytes.h"
 #include "base/log.h"
 #include "base/status.h"
@@ -17,6 +18,8 @@ namespace {
 // Between two calls to the API server. A voter that follows a leader makes none.
 constexpr base::Duration kLookInterval = std::chrono::seconds(2);
 constexpr base::Duration kBusyLookInterval = std::chrono::milliseconds(500);
+// Between two writes of the record's position. The keeper's default RPO is the same.
+constexpr base::Duration kPositionInterval = std::chrono::seconds(10);
 constexpr base::Duration kLeftOutTimeMax = std::chrono::seconds(15);
 
 // It exists once the record has had this member, which may then start without the API server.
@@ -24,9 +27,23 @@ std::string AdmissionPath(const member::MemberOptions& options) {
   return base::JoinPath(member::PathsOf(options).member_dir, "in-record");
 }
 
-MemberFacts FactsOf(member::Member& member, const PodOptions& options) {
-  MemberFacts facts{
-      .leader = member.leader(), .view = member.membership(), .restore = options.restore};
+// Keeps MemberFacts::missed_revision over a restart.
+std::string MissedPath(const member::MemberOptions& options) {
+  return base::JoinPath(member::PathsOf(options).member_dir, "missed-revision");
+}
+
+Position AppliedBy(member::Member& member) {
+  return {.index = member.applied_index(), .revision = member.store().current_revision()};
+}
+
+}  // namespace
+
+MemberFacts Pod::FactsOf(member::Member& member) const {
+  MemberFacts facts{.leader = member.leader(),
+                    .view = member.membership(),
+                    .restore = options_.restore,
+                    .applied = AppliedBy(member),
+                    .missed_revision = missed_revision_};
   facts.own = {.holding = Holding::kMember,
                .cluster_id = member.cluster_id(),
                .member_id = member.id(),
@@ -41,8 +58,6 @@ MemberFacts FactsOf(member::Member& member, const PodOptions& options) {
   return facts;
 }
 
-}  // namespace
-
 Pod::Pod(PodOptions options, Release& release, const base::Clock& clock)
     : options_(std::move(options)), release_(release), clock_(clock), watch_log_(clock) {}
 
@@ -50,7 +65,7 @@ PodState Pod::state() const {
   const base::MutexLock lock(mutex_);
   PodState state = state_;
   state.is_stopping = is_stopping_;
-  state.has_quorum &= !has_let_go_;
+  state.has_quorum &= !has_let_go_ && missed_revision_ == 0;
   return state;
 }
 
@@ -64,11 +79,12 @@ void Pod::OnClosed() {
   watch_log_.OnProgress();
   left_out_since_.reset();
   is_admitted_ = false;
+  missed_revision_ = 0;
 }
 
 bool Pod::MayStop() const {
   const base::MutexLock lock(mutex_);
-  return has_let_go_ || state_.holding != Holding::kMember;
+  return has_let_go_ || missed_revision_ != 0 || state_.holding != Holding::kMember;
 }
 
 // The record first: a pod that is added after it was read changes its version.
@@ -93,14 +109,18 @@ void Pod::AskPeers(const cluster::Membership::View& view, Surroundings* around) 
   around->peers = release_.Ask(ordinals);
 }
 
-absl::Status Pod::UpdateRecord(member::Member& member, const Surroundings& around,
-                               bool forgets_members) {
-  RETURN_IF_ERROR(base::Annotate(around.record.status(),
+absl::Status Pod::UpdateRecord(member::Member& member, MemberFacts facts, bool has_gone_on_alone) {
+  RETURN_IF_ERROR(base::Annotate(facts.around.record.status(),
                                  fmt::format("the ConfigMap {} cannot be read", names().Record())));
-  const Record stored = around.record->value_or(Record());
+  const Record stored = facts.around.record->value_or(Record());
   Record updated = stored;
-  if (forgets_members) updated.members.clear();
-  updated = RecordAfter(std::move(updated), names(), FactsOf(member, options_));
+  if (has_gone_on_alone) {
+    // Its log may lack an addition, whose member is then never removed.
+    updated.members.clear();
+    updated.position = {};
+  }
+  facts.view = member.membership();  // no older than the record
+  updated = RecordAfter(std::move(updated), names(), facts);
   if (updated == stored) return absl::OkStatus();
   return base::Annotate(release_.WriteRecord(updated),
                         fmt::format("the ConfigMap {} cannot be written", names().Record()));
@@ -130,17 +150,39 @@ absl::Status Pod::CheckNotLeftOut(const MemberFacts& facts) {
                                "keeps its data if they still list it")));
 }
 
+absl::Status Pod::NoteMissedRevision(member::Member& member, MemberFacts* facts) {
+  base::Files& files = *member.options().files;
+  const std::string path = MissedPath(member.options());
+  facts->missed_revision = 0;
+  if (base::Exists(files, path)) {
+    ASSIGN_OR_RETURN(const std::string text, base::ReadFile(files, path));
+    if (!absl::SimpleAtoi(text, &facts->missed_revision))
+      return absl::DataLossError(path + " is damaged; delete this pod's claim and the pod");
+  }
+  facts->applied = AppliedBy(member);
+  if (MissedRevision(names(), *facts) != facts->missed_revision) {
+    RETURN_IF_ERROR(base::Annotate(
+        AwaitCall(release_, [&](member::StatusCallback done) { member.Read(std::move(done)); }),
+        "it has not caught up with the record"));
+    facts->applied = AppliedBy(member);
+  }
+  const int64_t missed = MissedRevision(names(), *facts);
+  missed_revision_ = missed;
+  if (missed == std::exchange(facts->missed_revision, missed)) return absl::OkStatus();
+  return base::WriteFileAtomically(files, path, std::to_string(missed), 0600);
+}
+
 absl::Status Pod::TryToAdmit(member::Member& member) {
-  MemberFacts facts = FactsOf(member, options_);
+  MemberFacts facts = FactsOf(member);
   facts.around.record = release_.ReadRecord();
   if (facts.around.RecordNamesAnother(member.cluster_id()))
     return Retire(DecideRun(names(), facts), member.cluster_id());
   if (has_gone_on_alone_) {
-    // Its log may lack an addition, whose member is then never removed.
-    RETURN_IF_ERROR(UpdateRecord(member, facts.around, /*forgets_members=*/true));
+    RETURN_IF_ERROR(UpdateRecord(member, facts, /*has_gone_on_alone=*/true));
     has_gone_on_alone_ = false;
     facts.around.record = release_.ReadRecord();
   }
+  RETURN_IF_ERROR(NoteMissedRevision(member, &facts));
   if (!facts.around.record.ok()) {
     facts.around.replicas = kPodsMax;  // any of them may run
     AskPeers(*facts.view, &facts.around);
@@ -157,7 +199,7 @@ absl::Status Pod::TryToAdmit(member::Member& member) {
   RETURN_IF_ERROR(
       base::Annotate(EnsureAuth(member, release_, options_.bcrypt_cost), "auth is not on yet"));
   if (facts.was_recorded) return absl::OkStatus();
-  RETURN_IF_ERROR(UpdateRecord(member, facts.around));
+  RETURN_IF_ERROR(UpdateRecord(member, facts));
   return base::WriteFileAtomically(*member.options().files, AdmissionPath(member.options()), "",
                                    0600);
 }
@@ -175,7 +217,7 @@ absl::Status Pod::Admit(member::Member& member, absl::FunctionRef<absl::Status()
 }
 
 absl::Status Pod::Watch(member::Member& member) {
-  MemberFacts facts = FactsOf(member, options_);
+  MemberFacts facts = FactsOf(member);
   Publish(facts.own);
   // It has applied that before this start, and no peer may be left to tell it.
   if (!member.ready() && facts.view->removed.contains(member.id())) {
@@ -198,7 +240,7 @@ absl::Status Pod::Watch(member::Member& member) {
   if (!leads || shrinks || is_stopping) AskPeers(*facts.view, &around);
   next_look_ = clock_.Monotonic() + (shrinks || is_stopping ? kBusyLookInterval : kLookInterval);
   // Those calls may have taken seconds.
-  const MemberFacts asked_for = std::exchange(facts, FactsOf(member, options_));
+  const MemberFacts asked_for = std::exchange(facts, FactsOf(member));
   if (facts.leader != asked_for.leader || facts.view != asked_for.view) {
     next_look_ = {};
     return absl::OkStatus();
@@ -206,8 +248,10 @@ absl::Status Pod::Watch(member::Member& member) {
   facts.own.is_stopping = is_stopping;
   facts.around = std::move(around);
   facts.leader = LivingLeader(facts);
+  facts.records_position = is_admitted_ && (has_news || clock_.Monotonic() >= next_position_);
+  if (facts.records_position) next_position_ = clock_.Monotonic() + kPositionInterval;
 
-  absl::Status taken = Take(DecideRun(names(), facts), member, facts.around);
+  absl::Status taken = Take(DecideRun(names(), facts), member, facts);
   if (member::FaultOf(taken).has_value()) return taken;
   RETURN_IF_ERROR(CheckNotLeftOut(facts));
   if (is_stopping) {
@@ -225,7 +269,7 @@ absl::Status Pod::Watch(member::Member& member) {
 
 // An error without a fault is a reason to wait.
 absl::Status Pod::Take(const RunDecision& decision, member::Member& member,
-                       const Surroundings& around) {
+                       const MemberFacts& facts) {
   switch (decision.step) {
     case RunStep::kGoOn:
       return absl::OkStatus();
@@ -237,7 +281,7 @@ absl::Status Pod::Take(const RunDecision& decision, member::Member& member,
           member::Fault::kLostPeers,
           absl::UnavailableError("a majority has lost its data, and this pod is the survivor"));
     case RunStep::kUpdateRecord:
-      return UpdateRecord(member, around);
+      return UpdateRecord(member, facts);
     case RunStep::kHandOver:
       LOG_INFO("autopilot hands the leadership to a pod within the replicas",
                {"member-id", base::IdToHex(decision.member)});

@@ -66,11 +66,12 @@ class Pod {
   // Without its peers.
   Surroundings ReadRelease();
   void AskPeers(const cluster::Membership::View& view, Surroundings* around);
-  absl::Status UpdateRecord(member::Member& member, const Surroundings& around,
-                            bool forgets_members = false);
+  MemberFacts FactsOf(member::Member& member) const;
+  absl::Status UpdateRecord(member::Member& member, MemberFacts facts,
+                            bool has_gone_on_alone = false);
+  absl::Status NoteMissedRevision(member::Member& member, MemberFacts* facts);
   absl::Status TryToAdmit(member::Member& member);
-  absl::Status Take(const RunDecision& decision, member::Member& member,
-                    const Surroundings& around);
+  absl::Status Take(const RunDecision& decision, member::Member& member, const MemberFacts& facts);
   absl::Status CheckNotLeftOut(const MemberFacts& facts);
   absl::Status Retire(const RunDecision& decision, uint64_t cluster_id);
 
@@ -79,12 +80,14 @@ class Pod {
   const base::Clock& clock_;
   WaitLog watch_log_;
   base::Duration next_look_{};                    // monotonic
+  base::Duration next_position_{};                // monotonic
   std::optional<base::Duration> left_out_since_;  // monotonic
   bool has_gone_on_alone_ = false;  // and the record does not know yet; the starting thread
   bool has_looked_while_stopping_ = false;
   std::atomic<bool> is_stopping_{false};
   std::atomic<bool> is_admitted_{false};
   std::atomic<bool> has_let_go_{false};
+  std::atomic<int64_t> missed_revision_{0};   // as in MemberFacts
   std::atomic<bool> goes_on_alone_{false};    // at the next start
   std::atomic<uint64_t> retired_cluster_{0};  // of its files, while the record names another
   std::atomic<bool> may_be_member_{false};    // although it has ended as removed

@@ -77,21 +77,21 @@ class Pod::Starter {
     Surroundings around = pod_.ReadRelease();
     pod_.AskPeers({}, &around);
     for (const replace::PeerView& view : others_.Views(UrlsWithQuorum(names_, around))) {
-      for (const cluster::Member& peer : view.cluster.members) {
-        if (std::ranges::count(peer.peer_urls, view.url) == 0) continue;
-        for (const std::string& url : peer.client_urls) {
-          const absl::StatusOr<replace::Quorum> quorum = others_.AskQuorum(url);
-          if (!quorum.ok() || quorum->cluster.cluster_id != data_->cluster_id) continue;
-          return std::ranges::count(quorum->cluster.members, data_->member_id,
-                                    &cluster::Member::id) == 0;
-        }
+      for (const std::string& url : replace::ClientUrlsOf(view)) {
+        const absl::StatusOr<replace::Quorum> quorum = others_.AskQuorum(url);
+        if (!quorum.ok() || quorum->cluster.cluster_id != data_->cluster_id) continue;
+        return std::ranges::count(quorum->cluster.members, data_->member_id,
+                                  &cluster::Member::id) == 0;
       }
     }
     return false;
   }
 
   StartFacts Observe() {
-    StartFacts facts{.restore = pod_.options_.restore, .backups = backups_, .undo_until = pod_.options_.undo_until, .now = pod_.clock_.Wall()};
+    StartFacts facts{.restore = pod_.options_.restore,
+                     .backups = backups_,
+                     .undo_until = pod_.options_.undo_until,
+                     .now = pod_.clock_.Wall()};
     // The pod may have moved its files aside.
     if (!base::Exists(files_, member::PathsOf(options_).member_dir)) found_.reset();
     // Reading them may take long, and they do not change while they are a fault's.

@@ -15,6 +15,13 @@ namespace pods {
 
 inline constexpr char kSurvivorAnnotation[] = "engram/survivor";
 
+// What a leader had applied.
+struct Position {
+  uint64_t index = 0;
+  int64_t revision = 0;
+  friend bool operator==(const Position&, const Position&) = default;
+};
+
 struct Record {
   uint64_t cluster_id = 0;
   std::string restored;  // the --engram-restore that it came from, or a file that it ran with
@@ -23,6 +30,7 @@ struct Record {
   std::map<uint64_t, int> members;
   std::string survivor;  // the pod that a person has chosen to go on alone, or empty
   std::string version;   // Kubernetes' resourceVersion; empty until it is stored
+  Position position;     // a lower bound of what the cluster has acknowledged
   friend bool operator==(const Record&, const Record&) = default;
 
   // Whether nothing is lost if pod 0 founds again.

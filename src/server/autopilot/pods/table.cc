@@ -22,17 +22,31 @@ std::string DeleteRecordCommand(const Names& names) {
   return fmt::format("{} delete configmap {}", Kubectl(names), names.Record());
 }
 
-std::string SurvivorCommand(const Names& names, int ordinal) {
-  return fmt::format("{} annotate --overwrite configmap {} {}={}", Kubectl(names), names.Record(),
-                     kSurvivorAnnotation, names.Pod(ordinal));
+// The annotation for a pod that is known to lack writes says so, which a routine step does not.
+std::string SurvivorName(const Names& names, int ordinal, bool is_behind) {
+  return names.Pod(ordinal) + (is_behind ? ":behind" : "");
 }
 
-std::string LostQuorum(const Names& names, int survivor) {
+bool IsNamedSurvivor(const Names& names, const Record& record, bool is_behind) {
+  return record.survivor == SurvivorName(names, names.ordinal, true) ||
+         record.survivor == SurvivorName(names, names.ordinal, is_behind);
+}
+
+std::string LostQuorum(const Names& names, const Record& record, int survivor, bool is_behind) {
+  const std::string command =
+      fmt::format("{} annotate --overwrite configmap {} {}={}", Kubectl(names), names.Record(),
+                  kSurvivorAnnotation, SurvivorName(names, survivor, is_behind));
+  if (!is_behind) {
+    return fmt::format(
+        "a majority of the members has lost its data. To go on with that of {}, run: {}",
+        names.Pod(survivor), command);
+  }
   return fmt::format(
-      "a majority of the members has lost its data. That of {} lacks all writes since it last ran "
-      "with them, so backups may be newer: to restore those, delete the remaining claims and their "
-      "pods. To go on with its data, run: {}",
-      names.Pod(survivor), SurvivorCommand(names, survivor));
+      "a majority of the members has lost its data, and {} is behind: it lacks what the cluster "
+      "had "
+      "at revision {}. If there are backups, restore them: delete the remaining claims and their "
+      "pods. Only to give those writes up, run: {}",
+      names.Pod(survivor), record.position.revision, command);
 }
 
 // A silent pod may hold anything.
@@ -122,7 +136,8 @@ StartDecision DecideGoingBack(const Names& names, const StartFacts& facts) {
   }
   if (facts.undo_until <= std::max(facts.now, backups.end)) return {.step = StartStep::kRestore};
   return WaitToStart(
-      "restore.undoUntil is in the future. Set it to {}, where the backups end, and delete the pods",
+      "restore.undoUntil is in the future. Set it to {}, where the backups end, and delete the "
+      "pods",
       base::Rfc3339(backups.end, 0));
 }
 
@@ -237,11 +252,18 @@ RunDecision DecideWithoutLeader(const Names& names, const MemberFacts& facts) {
   }
   if (record == nullptr) return {.step = RunStep::kUpdateRecord};  // for the annotation
   const auto [term, index, lowest] = best;
-  if (record->survivor == names.Pod(names.ordinal) && facts.own.last_term == term &&
+  const bool is_behind = index < record->position.index;
+  if (IsNamedSurvivor(names, *record, is_behind) && facts.own.last_term == term &&
       facts.own.last_index == index) {
     return {.step = RunStep::kGoOnAlone};
   }
-  return WaitToRun(LostQuorum(names, -lowest));
+  return WaitToRun(LostQuorum(names, *record, -lowest, is_behind));
+}
+
+// What the lost members had is then given up.
+bool HasGoneOnAlone(const Names& names, const Record& record, const MemberFacts& facts) {
+  return IsNamedSurvivor(names, record, /*is_behind=*/false) &&
+         facts.view->Voters() == std::vector{facts.own.member_id};
 }
 
 bool Votes(const Names& names, const MemberFacts& facts, uint64_t id) {
@@ -317,6 +339,9 @@ StartDecision DecideStart(const Names& names, const StartFacts& facts) {
 
 Record RecordAfter(Record record, const Names& names, const MemberFacts& facts) {
   if (IsSnapshotFile(facts.restore)) record.restored = facts.restore;
+  if (HasGoneOnAlone(names, record, facts)) record.position = {};
+  if (facts.records_position && facts.applied.revision > record.position.revision)
+    record.position = facts.applied;
   return Updated(std::move(record), names, facts.own.cluster_id, *facts.view);
 }
 
@@ -357,19 +382,36 @@ bool SeemsLeftOut(const MemberFacts& facts) {
   return cluster_runs;
 }
 
-std::optional<std::string> SignOfOldData(const Names& names, const MemberFacts& facts) {
+int64_t MissedRevision(const Names& names, const MemberFacts& facts) {
+  if (!facts.around.record.ok()) return facts.missed_revision;
   const Record* const record = facts.around.known_record();
-  if (record == nullptr) return std::nullopt;
+  if (record == nullptr || HasGoneOnAlone(names, *record, facts)) return 0;
+  const int64_t reached = record->position.revision;
+  return facts.applied.revision < reached || facts.missed_revision == reached ? reached : 0;
+}
+
+std::optional<std::string> SignOfOldData(const Names& names, const MemberFacts& facts) {
   int highest = -1;
-  for (const auto& [id, ordinal] : record->members) {
-    if (facts.view->Find(id) == nullptr && !facts.view->removed.contains(id))
-      highest = std::max(highest, ordinal);
+  if (const Record* const record = facts.around.known_record()) {
+    for (const auto& [id, ordinal] : record->members) {
+      if (facts.view->Find(id) == nullptr && !facts.view->removed.contains(id))
+        highest = std::max(highest, ordinal);
+    }
   }
-  if (highest < 0) return Unlisted(names, facts);
+  if (highest >= 0) {
+    return fmt::format(
+        "its data is an old copy, from before {} joined. Let the present members run, with at "
+        "least {} replicas. To run on this copy all the same, delete their claims, and run: {}",
+        names.Pod(highest), highest + 1, DeleteRecordCommand(names));
+  }
+  if (auto unlisted = Unlisted(names, facts)) return unlisted;
+  const int64_t missed = MissedRevision(names, facts);
+  if (missed == 0) return std::nullopt;
   return fmt::format(
-      "its data is an old copy, from before {} joined. Let the present members run, with at least "
-      "{} replicas. To run on this copy all the same, delete their claims, and run: {}",
-      names.Pod(highest), highest + 1, DeleteRecordCommand(names));
+      "its data is an old copy, which lacks the cluster's revision {}. Put the newer volumes back; "
+      "or to restore the backups, delete all claims and pods. To run on this copy all the same, "
+      "run: {}",
+      missed, DeleteRecordCommand(names));
 }
 
 std::optional<std::string> ReasonNotToServe(const Names& names, const MemberFacts& facts) {

@@ -65,6 +65,11 @@ struct MemberFacts {
   bool votes = true;
   std::string restore = kRestoreLatest;
   bool was_recorded = true;  // the record has had this member
+  Position applied;          // read after the record
+  bool records_position = false;
+  // The record's revision, if this member has lacked that after a linearizable read. Its own may
+  // have passed it since, as leases expire.
+  int64_t missed_revision = 0;
 };
 enum class RunStep : uint8_t {
   kGoOn,
@@ -90,6 +95,8 @@ uint64_t LivingLeader(const MemberFacts& facts);
 // Whether its cluster runs, but may not know this member, or this member none of its peers. A
 // survivor's step can leave that.
 bool SeemsLeftOut(const MemberFacts& facts);
+// The record's revision, if this member's data may lack it; otherwise 0.
+int64_t MissedRevision(const Names& names, const MemberFacts& facts);
 // For a member that has caught up: how the record shows that its data is an old copy, or empty.
 std::optional<std::string> SignOfOldData(const Names& names, const MemberFacts& facts);
 // Before its first client: why to wait, or empty. It needs the peers if the record is unread.

@@ -74,6 +74,13 @@ Record Served(std::string survivor = "") {
           .version = "1"};
 }
 
+// Of a cluster that has got further than any pod.
+Record Ahead(std::string survivor = "") {
+  Record record = Served(std::move(survivor));
+  record.position = {.index = 20, .revision = 10};
+  return record;
+}
+
 std::vector<Surroundings> EverySurroundingsOf(int own) {
   const std::vector<MaybeRecord> records = {
       Down(),
@@ -81,6 +88,8 @@ std::vector<Surroundings> EverySurroundingsOf(int own) {
       Served(),
       Served("kv-0"),
       Served("kv-2"),
+      Ahead("kv-0"),
+      Ahead("kv-0:behind"),
       Record{.cluster_id = kOtherCluster, .served = true},
       Record{.cluster_id = kCluster, .members = {{IdOf(own), own}}},
       Record{.cluster_id = kCluster, .served = true, .members = {{IdOf(own), own}, {0x99, 1}}},
@@ -125,7 +134,8 @@ bool KeepsStartRules(int ordinal, const StartFacts& facts, const StartDecision& 
   if (ordinal != 0 || facts.own != Holding::kNothing || CountPeers(around, IsEmpty) != 2)
     return false;
   if (decision.step == StartStep::kFindBackups) return !facts.backups.has_value();
-  if (!facts.backups.has_value() || !facts.backups->ok() || (*facts.backups)->kind == Backups::kLive)
+  if (!facts.backups.has_value() || !facts.backups->ok() ||
+      (*facts.backups)->kind == Backups::kLive)
     return false;
   const Record record = around.record->value_or(Record());
   const bool has_backups = (*facts.backups)->kind == Backups::kExist;
@@ -139,7 +149,8 @@ bool KeepsStartRules(int ordinal, const StartFacts& facts, const StartDecision& 
 
 TEST(PodTable, AStartKeepsTheRulesForEveryInput) {
   const std::vector<std::optional<absl::StatusOr<Backups>>> backups = {
-      std::nullopt, absl::StatusOr<Backups>(Down()), Backups{}, kSomeBackups, Backups{Backups::kLive}};
+      std::nullopt, absl::StatusOr<Backups>(Down()), Backups{}, kSomeBackups,
+      Backups{Backups::kLive}};
   std::set<StartStep> taken;
   for (const int ordinal : {0, 2}) {
     const Names names = NamesOf(ordinal);
@@ -185,7 +196,8 @@ bool KeepsRunRules(int ordinal, const MemberFacts& facts, const RunDecision& dec
   if (record != nullptr && !record->members.contains(IdOf(ordinal)) && facts.leader == 0)
     return decision.step == RunStep::kWait;
   if (record != nullptr && facts.leader != 0 &&
-      (record->members.contains(0x99) || !record->members.contains(IdOf(ordinal)))) {
+      (record->members.contains(0x99) || record->position.revision > 0 ||
+       !record->members.contains(IdOf(ordinal)))) {
     return decision.step == (leads ? RunStep::kWait : RunStep::kGoOn) &&
            ReasonNotToServe(NamesOf(ordinal), facts).has_value();
   }
@@ -195,7 +207,9 @@ bool KeepsRunRules(int ordinal, const MemberFacts& facts, const RunDecision& dec
         return IsEmpty(state) || state.holding == Holding::kRemoved;
       };
       return facts.leader == 0 && record != nullptr &&
-             record->survivor == NamesOf(0).Pod(ordinal) && CountPeers(around, cannot_vote) == 2;
+             record->survivor ==
+                 NamesOf(0).Pod(ordinal) + (record->position.index > 0 ? ":behind" : "") &&
+             CountPeers(around, cannot_vote) == 2;
     }
     case RunStep::kRemove:  // the other two of three must vote
       return leads && replicas > 0 && ordinal < replicas && target >= replicas &&
@@ -295,6 +309,28 @@ TEST(PodTable, AFileThatAClusterHasRunWithIsNotRestored) {
   }
 }
 
+TEST(PodTable, AnOldCopyStaysOneUntilAPersonDecides) {
+  const Names names = NamesOf(0);
+  MemberFacts facts{.own = Running(0, true),
+                    .leader = IdOf(0),
+                    .view = Voters(3),
+                    .around = {3, Ahead(), {}},
+                    .applied = {.index = 30, .revision = 9},
+                    .records_position = true};
+  EXPECT_THAT(ReasonNotToServe(names, facts).value_or(""), HasSubstr("cluster's revision 10"));
+  facts.applied.revision = 11;
+  EXPECT_EQ(ReasonNotToServe(names, facts), std::nullopt);
+  EXPECT_EQ(RecordAfter(Ahead(), names, facts).position, facts.applied);
+  facts.missed_revision = 10;
+  EXPECT_EQ(DecideRun(names, facts).step, RunStep::kWait) << "only its leases have expired";
+  facts.around.record = Down();
+  EXPECT_NE(ReasonNotToServe(names, facts), std::nullopt);
+  for (const MaybeRecord& record : std::vector<MaybeRecord>{std::optional<Record>(), Served()}) {
+    facts.around.record = record;
+    EXPECT_EQ(ReasonNotToServe(names, facts), std::nullopt);
+  }
+}
+
 TEST(PodTable, AMemberUnderAnotherUrlSaysSoAndDoesNotServe) {
   Names secure = NamesOf(2);
   secure.url_prefix = "https://";
@@ -304,7 +340,8 @@ TEST(PodTable, AMemberUnderAnotherUrlSaysSoAndDoesNotServe) {
 }
 
 TEST(PodTable, AbsentMembersKeepALonePodFromRestoring) {
-  const StartFacts facts{.around = {1, Served(), {{1, Down()}, {2, Down()}}}, .backups = kSomeBackups};
+  const StartFacts facts{.around = {1, Served(), {{1, Down()}, {2, Down()}}},
+                         .backups = kSomeBackups};
   EXPECT_THAT(DecideStart(NamesOf(0), facts).reason, HasSubstr("Set them to 3"));
 }
 

@@ -111,16 +111,6 @@ void JoinThese(const std::vector<std::vector<std::string>>& others,
     options->initial_cluster[fmt::format("{}-peer-{}", options->name, i)] = others[i];
 }
 
-// The client URLs that `view` gives for its own member.
-std::vector<std::string> ClientUrlsOf(const PeerView& view) {
-  for (const cluster::Member& member : view.cluster.members) {
-    const std::vector<std::string>& urls = member.peer_urls;
-    if (!member.is_learner && std::find(urls.begin(), urls.end(), view.url) != urls.end())
-      return member.client_urls;
-  }
-  return {};
-}
-
 class Replacer {
  public:
   // A pod does not wait here: Run returns the reason as an error.
@@ -472,6 +462,15 @@ absl::Status TryToJoinAsPod(const OwnData& data, const std::set<std::string>& pe
   if (kind != StartKind::kJoin) return absl::UnavailableError("its files have changed");
   JoinThese(replacer.others_to_join(), options);
   return absl::OkStatus();
+}
+
+std::vector<std::string> ClientUrlsOf(const PeerView& view) {
+  for (const cluster::Member& member : view.cluster.members) {
+    const std::vector<std::string>& urls = member.peer_urls;
+    if (!member.is_learner && std::find(urls.begin(), urls.end(), view.url) != urls.end())
+      return member.client_urls;
+  }
+  return {};
 }
 
 Standing StandingOf(member::Member& member) {

@@ -36,6 +36,9 @@ absl::StatusOr<StartKind> PrepareStart(std::optional<Cause> found, Others& other
 absl::Status TryToJoinAsPod(const OwnData& data, const std::set<std::string>& peer_urls,
                             Others& others, member::MemberOptions* options);
 
+// The client URLs that `view` gives for its own member.
+std::vector<std::string> ClientUrlsOf(const PeerView& view);
+
 // What a running member knows of itself.
 struct Standing {
   cluster::Membership::ViewPtr membership;
