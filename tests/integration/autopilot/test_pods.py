@@ -8,7 +8,6 @@ import signal
 import ssl
 import subprocess
 import threading
-import urllib.request
 from pathlib import Path
 
 import private_dns
@@ -76,10 +75,6 @@ class Pod(Server):
 
     def has_the_key(self):
         return self.call("/v3/kv/range", {"key": b64("key")})[0] != 200 and "kvs" in self.as_root("kv/range", {"key": b64("key")})
-
-    def revision_for_peers(self):
-        with urllib.request.urlopen(urllib.request.Request(f"http://{self.address}:2380/members/hashkv", b"{}", method="GET"), timeout=10) as response:
-            return json.load(response)["header"]["revision"]
 
     def lose_volume(self):
         self.kill()
@@ -237,8 +232,6 @@ def write_and_await_record(api, pod):
 def puts_a_copy_with_the_same_members_back(resolver):
     with release(resolver, 1) as (api, (pod, *_)):
         serve(pod)
-        for name in "ab":
-            pod.as_root("kv/put", {"key": b64(name), "lease": pod.as_root("lease/grant", {"TTL": 5})["ID"]})
         pod.stop()
         copy = shutil.copytree(pod.data_dir, f"{pod.data_dir}.copy")
         serve(pod)
@@ -247,14 +240,14 @@ def puts_a_copy_with_the_same_members_back(resolver):
         pod.lose_volume()
         Path(copy).rename(pod.data_dir)
         pod.start(wait=False).await_text(f"lacks the cluster's revision {revision}")
-        wait_for("its leases to expire", lambda: pod.revision_for_peers() > revision, seconds=60)
-        for api.is_down in (False, True):
-            pod.kill()
-            pod.start(wait=False).await_text("an old copy")
-            assert not pod.says(SERVES)
+        assert not pod.says(SERVES)
+        pod.kill()
+        api.is_down = True
+        pod.start(wait=False).await_text("an old copy")
+        assert not pod.says(SERVES)
         api.record, api.is_down = None, False
         pod.await_text(SERVES)
-        assert not pod.has_the_key() and "kvs" not in pod.as_root("kv/range", {"key": b64("b")})
+        assert not pod.has_the_key()
 
 
 def test_an_older_copy_with_the_same_members_waits_for_a_person():

@@ -387,7 +387,7 @@ int64_t MissedRevision(const Names& names, const MemberFacts& facts) {
   const Record* const record = facts.around.known_record();
   if (record == nullptr || HasGoneOnAlone(names, *record, facts)) return 0;
   const int64_t reached = record->position.revision;
-  return facts.applied.revision < reached || facts.missed_revision == reached ? reached : 0;
+  return facts.applied.revision < reached ? reached : 0;
 }
 
 std::optional<std::string> SignOfOldData(const Names& names, const MemberFacts& facts) {

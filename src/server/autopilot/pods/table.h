@@ -67,8 +67,8 @@ struct MemberFacts {
   bool was_recorded = true;  // the record has had this member
   Position applied;          // read after the record
   bool records_position = false;
-  // The record's revision, if this member has lacked that after a linearizable read. Its own may
-  // have passed it since, as leases expire.
+  // The record's revision, if this member has lacked that after a linearizable read. It stands in
+  // for a record that cannot be read.
   int64_t missed_revision = 0;
 };
 enum class RunStep : uint8_t {

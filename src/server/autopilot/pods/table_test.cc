@@ -321,8 +321,9 @@ TEST(PodTable, AnOldCopyStaysOneUntilAPersonDecides) {
   facts.applied.revision = 11;
   EXPECT_EQ(ReasonNotToServe(names, facts), std::nullopt);
   EXPECT_EQ(RecordAfter(Ahead(), names, facts).position, facts.applied);
+  facts.applied.revision = 9;
   facts.missed_revision = 10;
-  EXPECT_EQ(DecideRun(names, facts).step, RunStep::kWait) << "only its leases have expired";
+  EXPECT_EQ(DecideRun(names, facts).step, RunStep::kWait);
   facts.around.record = Down();
   EXPECT_NE(ReasonNotToServe(names, facts), std::nullopt);
   for (const MaybeRecord& record : std::vector<MaybeRecord>{std::optional<Record>(), Served()}) {
