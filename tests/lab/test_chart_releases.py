@@ -1,6 +1,7 @@
 """The chart under real Helm and kubelets, by the commands of docs/helm.md, while a witness writes. The tests share one cluster."""
 import contextlib
 import json
+import re
 import subprocess
 import textwrap
 import time
@@ -272,6 +273,11 @@ def test_a_snapshot_of_etcd_3_5_is_imported(new_release, tmp_path):
     (release.volume("snapshots") / "snapshot.db").write_bytes((tmp_path / "snapshot.db").read_bytes())
     release.values |= SNAPSHOT_VALUES
     install(release, 1)
+    release.lose_volumes(0)
+    release.await_reason("etcd-0", "has run with that value")
+    release.witness.expect_restore(0)
+    with release.step("the file again, by the command as the log shows it", 1):
+        release.sh(re.findall(r'run: (kubectl .*)"}', release.sh("kubectl logs etcd-0"))[-1])
     del release.values["restore"]
     scale(release, 3)
     assert release.witness.insist("kv/range", {"key": b64("/old")})["kvs"][0]["value"] == b64("from 3.5")

@@ -122,7 +122,7 @@ StartDecision DecideGoingBack(const Names& names, const StartFacts& facts) {
         "the values ask to restore {}, but a cluster has run with that value, whose writes it "
         "would undo. For the newest backup, take it out of the values and delete the pods. To "
         "restore it all the same, run: {} patch configmap {} -p "
-        "'{{\"data\":{{\"restored\":\"\"}}}}'",
+        "'data: {{restored: none}}'",
         base::GoQuote(facts.restore), Kubectl(names), names.Record());
   }
   const Backups& backups = **facts.backups;
