@@ -243,7 +243,7 @@ def puts_a_copy_with_the_same_members_back(resolver):
         assert not pod.says(SERVES)
         pod.kill()
         api.is_down = True
-        pod.start(wait=False).await_text("an old copy")
+        pod.start(wait=False).await_text("it is down")
         assert not pod.says(SERVES)
         api.record, api.is_down = None, False
         pod.await_text(SERVES)
@@ -252,6 +252,38 @@ def puts_a_copy_with_the_same_members_back(resolver):
 
 def test_an_older_copy_with_the_same_members_waits_for_a_person():
     private_dns.run(puts_a_copy_with_the_same_members_back)
+
+
+def puts_two_of_three_copies_back(resolver):
+    with release(resolver, 3) as (api, pods):
+        *older, newest = pods
+        serve(*pods)
+        for pod in older:
+            pod.process.send_signal(signal.SIGSTOP)
+            shutil.copytree(pod.data_dir, f"{pod.data_dir}.copy")
+            pod.process.send_signal(signal.SIGCONT)
+        write_and_await_record(api, newest)
+        for pod in pods:
+            pod.kill()
+        for pod in older:
+            pod.lose_volume()
+            Path(f"{pod.data_dir}.copy").rename(pod.data_dir)
+            pod.start(wait=False)
+        wait_for("an old copy to close", lambda: any(pod.says("lacks the record's revision") for pod in older))
+        newest.start(wait=False)
+
+        def serves():
+            if newest.says("engram/survivor=kv-2"):
+                api.record["metadata"]["annotations"] = {"engram/survivor": "kv-2"}
+            return newest.says(SERVES)
+        wait_for("the newest to serve", serves, seconds=120)
+        for pod in pods:
+            pod.await_text(SERVES)
+            assert pod.has_the_key()
+
+
+def test_a_majority_of_old_copies_does_not_destroy_the_newest_volume():
+    private_dns.run(puts_two_of_three_copies_back)
 
 
 def names_a_survivor_that_was_down(resolver):

@@ -4,7 +4,6 @@
 #include <set>
 #include <utility>
 
-#include "absl/strings/numbers.h"
 #include "base/bytes.h"
 #include "base/log.h"
 #include "base/status.h"
@@ -21,15 +20,11 @@ constexpr base::Duration kBusyLookInterval = std::chrono::milliseconds(500);
 // Between two writes of the record's position. The keeper's default RPO is the same.
 constexpr base::Duration kPositionInterval = std::chrono::seconds(10);
 constexpr base::Duration kLeftOutTimeMax = std::chrono::seconds(15);
+constexpr char kLacksRevision[] = "its data is an old copy, which lacks the record's revision";
 
 // It exists once the record has had this member, which may then start without the API server.
 std::string AdmissionPath(const member::MemberOptions& options) {
   return base::JoinPath(member::PathsOf(options).member_dir, "in-record");
-}
-
-// Keeps MemberFacts::missed_revision over a restart.
-std::string MissedPath(const member::MemberOptions& options) {
-  return base::JoinPath(member::PathsOf(options).member_dir, "missed-revision");
 }
 
 Position AppliedBy(member::Member& member) {
@@ -42,8 +37,7 @@ MemberFacts Pod::FactsOf(member::Member& member) const {
   MemberFacts facts{.leader = member.leader(),
                     .view = member.membership(),
                     .restore = options_.restore,
-                    .applied = AppliedBy(member),
-                    .missed_revision = missed_revision_};
+                    .applied = AppliedBy(member)};
   facts.own = {.holding = Holding::kMember,
                .cluster_id = member.cluster_id(),
                .member_id = member.id(),
@@ -65,7 +59,7 @@ PodState Pod::state() const {
   const base::MutexLock lock(mutex_);
   PodState state = state_;
   state.is_stopping = is_stopping_;
-  state.has_quorum &= !has_let_go_ && missed_revision_ == 0;
+  state.has_quorum &= !has_let_go_;
   return state;
 }
 
@@ -79,12 +73,11 @@ void Pod::OnClosed() {
   watch_log_.OnProgress();
   left_out_since_.reset();
   is_admitted_ = false;
-  missed_revision_ = 0;
 }
 
 bool Pod::MayStop() const {
   const base::MutexLock lock(mutex_);
-  return has_let_go_ || missed_revision_ != 0 || state_.holding != Holding::kMember;
+  return has_let_go_ || state_.holding != Holding::kMember;
 }
 
 // The record first: a pod that is added after it was read changes its version.
@@ -134,9 +127,10 @@ absl::Status Pod::Retire(const RunDecision& decision, uint64_t cluster_id) {
 // Nobody tells such a member of its removal, so its next start asks.
 absl::Status Pod::CheckNotLeftOut(const MemberFacts& facts) {
   // It began to serve while it could not read the record.
-  const std::optional<std::string> old_data = is_admitted_ && facts.leader == facts.own.member_id
-                                                  ? SignOfOldData(names(), facts)
-                                                  : std::nullopt;
+  std::optional<std::string> old_data;
+  if (is_admitted_ && facts.leader == facts.own.member_id) {
+    old_data = MissedRevision(names(), facts) != 0 ? kLacksRevision : SignOfOldData(names(), facts);
+  }
   if (!old_data.has_value() && !SeemsLeftOut(facts)) {
     left_out_since_.reset();
     return absl::OkStatus();
@@ -150,26 +144,21 @@ absl::Status Pod::CheckNotLeftOut(const MemberFacts& facts) {
                                "keeps its data if they still list it")));
 }
 
-absl::Status Pod::NoteMissedRevision(member::Member& member, MemberFacts* facts) {
-  base::Files& files = *member.options().files;
-  const std::string path = MissedPath(member.options());
-  facts->missed_revision = 0;
-  if (base::Exists(files, path)) {
-    ASSIGN_OR_RETURN(const std::string text, base::ReadFile(files, path));
-    if (!absl::SimpleAtoi(text, &facts->missed_revision))
-      return absl::DataLossError(path + " is damaged; delete this pod's claim and the pod");
-  }
-  facts->applied = AppliedBy(member);
-  if (MissedRevision(names(), *facts) != facts->missed_revision) {
-    RETURN_IF_ERROR(base::Annotate(
-        AwaitCall(release_, [&](member::StatusCallback done) { member.Read(std::move(done)); }),
-        "it has not caught up with the record"));
-    facts->applied = AppliedBy(member);
-  }
-  const int64_t missed = MissedRevision(names(), *facts);
-  missed_revision_ = missed;
-  if (missed == std::exchange(facts->missed_revision, missed)) return absl::OkStatus();
-  return base::WriteFileAtomically(files, path, std::to_string(missed), 0600);
+std::string Pod::MissedPath(const member::MemberOptions& options) {
+  return base::JoinPath(member::PathsOf(options).member_dir, "missed-revision");
+}
+
+absl::Status Pod::CheckReachesRecord(member::Member& member, MemberFacts facts) {
+  if (MissedRevision(names(), facts) == 0) return absl::OkStatus();
+  RETURN_IF_ERROR(base::Annotate(
+      AwaitCall(release_, [&](member::StatusCallback done) { member.Read(std::move(done)); }),
+      "it has not caught up with the record"));
+  facts.applied = AppliedBy(member);
+  const int64_t missed = MissedRevision(names(), facts);
+  if (missed == 0) return absl::OkStatus();
+  RETURN_IF_ERROR(base::WriteFileAtomically(*member.options().files, MissedPath(member.options()),
+                                            std::to_string(missed), 0600));
+  return member::WithFault(member::Fault::kRemoved, absl::NotFoundError(kLacksRevision));
 }
 
 absl::Status Pod::TryToAdmit(member::Member& member) {
@@ -182,7 +171,6 @@ absl::Status Pod::TryToAdmit(member::Member& member) {
     has_gone_on_alone_ = false;
     facts.around.record = release_.ReadRecord();
   }
-  RETURN_IF_ERROR(NoteMissedRevision(member, &facts));
   if (!facts.around.record.ok()) {
     facts.around.replicas = kPodsMax;  // any of them may run
     AskPeers(*facts.view, &facts.around);
@@ -196,6 +184,7 @@ absl::Status Pod::TryToAdmit(member::Member& member) {
   }
   facts.view = member.membership();  // no older than the record
   if (const auto reason = ReasonNotToServe(names(), facts)) return absl::UnavailableError(*reason);
+  RETURN_IF_ERROR(CheckReachesRecord(member, facts));
   RETURN_IF_ERROR(
       base::Annotate(EnsureAuth(member, release_, options_.bcrypt_cost), "auth is not on yet"));
   if (facts.was_recorded) return absl::OkStatus();

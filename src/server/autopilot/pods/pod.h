@@ -69,7 +69,9 @@ class Pod {
   MemberFacts FactsOf(member::Member& member) const;
   absl::Status UpdateRecord(member::Member& member, MemberFacts facts,
                             bool has_gone_on_alone = false);
-  absl::Status NoteMissedRevision(member::Member& member, MemberFacts* facts);
+  absl::Status CheckReachesRecord(member::Member& member, MemberFacts facts);
+  // Of the file that has the record's revision, if the data has been found to lack it.
+  static std::string MissedPath(const member::MemberOptions& options);
   absl::Status TryToAdmit(member::Member& member);
   absl::Status Take(const RunDecision& decision, member::Member& member, const MemberFacts& facts);
   absl::Status CheckNotLeftOut(const MemberFacts& facts);
@@ -87,7 +89,6 @@ class Pod {
   std::atomic<bool> is_stopping_{false};
   std::atomic<bool> is_admitted_{false};
   std::atomic<bool> has_let_go_{false};
-  std::atomic<int64_t> missed_revision_{0};   // as in MemberFacts
   std::atomic<bool> goes_on_alone_{false};    // at the next start
   std::atomic<uint64_t> retired_cluster_{0};  // of its files, while the record names another
   std::atomic<bool> may_be_member_{false};    // although it has ended as removed

@@ -324,6 +324,11 @@ std::set<std::string> UrlsWithQuorum(const Names& names, const Surroundings& aro
   return urls;
 }
 
+bool StaysAnOldCopy(int64_t missed_revision, const Surroundings& around) {
+  return !around.record.ok() ||
+         around.record->value_or(Record()).position.revision >= missed_revision;
+}
+
 StartDecision DecideStart(const Names& names, const StartFacts& facts) {
   if (facts.own == Holding::kFiles) return {.step = StartStep::kStart};
   if (auto unread = Unread(names, facts.around)) return {.reason = *std::move(unread)};
@@ -331,6 +336,14 @@ StartDecision DecideStart(const Names& names, const StartFacts& facts) {
   if (!UrlsWithQuorum(names, facts.around).empty())
     return {.step = facts.own == Holding::kRemoved ? StartStep::kMoveAside : StartStep::kJoin};
   if (auto silence = Silence(names, facts.around)) return {.reason = *std::move(silence)};
+  if (facts.missed_revision != 0) {
+    return WaitToStart(
+        "its data is an old copy, which lacks the cluster's revision {}. If another pod has newer "
+        "data, see its log. Otherwise put the newer volumes back; or to restore the backups, "
+        "delete "
+        "all claims and pods. To run on this copy all the same, run: {}",
+        facts.missed_revision, DeleteRecordCommand(names));
+  }
   if (auto wait = WaitForHolders(names, facts)) return *std::move(wait);
   if (names.ordinal == 0) return DecideOrigin(names, facts);
   return WaitToStart("no pod has data yet, and {0} goes first. If this lasts, see: {1} logs {0}",
@@ -383,35 +396,24 @@ bool SeemsLeftOut(const MemberFacts& facts) {
 }
 
 int64_t MissedRevision(const Names& names, const MemberFacts& facts) {
-  if (!facts.around.record.ok()) return facts.missed_revision;
   const Record* const record = facts.around.known_record();
   if (record == nullptr || HasGoneOnAlone(names, *record, facts)) return 0;
-  const int64_t reached = record->position.revision;
-  return facts.applied.revision < reached ? reached : 0;
+  return facts.applied.revision < record->position.revision ? record->position.revision : 0;
 }
 
 std::optional<std::string> SignOfOldData(const Names& names, const MemberFacts& facts) {
+  const Record* const record = facts.around.known_record();
+  if (record == nullptr) return std::nullopt;
   int highest = -1;
-  if (const Record* const record = facts.around.known_record()) {
-    for (const auto& [id, ordinal] : record->members) {
-      if (facts.view->Find(id) == nullptr && !facts.view->removed.contains(id))
-        highest = std::max(highest, ordinal);
-    }
+  for (const auto& [id, ordinal] : record->members) {
+    if (facts.view->Find(id) == nullptr && !facts.view->removed.contains(id))
+      highest = std::max(highest, ordinal);
   }
-  if (highest >= 0) {
-    return fmt::format(
-        "its data is an old copy, from before {} joined. Let the present members run, with at "
-        "least {} replicas. To run on this copy all the same, delete their claims, and run: {}",
-        names.Pod(highest), highest + 1, DeleteRecordCommand(names));
-  }
-  if (auto unlisted = Unlisted(names, facts)) return unlisted;
-  const int64_t missed = MissedRevision(names, facts);
-  if (missed == 0) return std::nullopt;
+  if (highest < 0) return Unlisted(names, facts);
   return fmt::format(
-      "its data is an old copy, which lacks the cluster's revision {}. Put the newer volumes back; "
-      "or to restore the backups, delete all claims and pods. To run on this copy all the same, "
-      "run: {}",
-      missed, DeleteRecordCommand(names));
+      "its data is an old copy, from before {} joined. Let the present members run, with at least "
+      "{} replicas. To run on this copy all the same, delete their claims, and run: {}",
+      names.Pod(highest), highest + 1, DeleteRecordCommand(names));
 }
 
 std::optional<std::string> ReasonNotToServe(const Names& names, const MemberFacts& facts) {

@@ -49,12 +49,16 @@ struct StartFacts {
   // Wall times. A point or a file may undo what was backed up until the first.
   base::Duration undo_until{};
   base::Duration now{};
+  int64_t missed_revision = 0;  // why `own` is kRemoved; see StaysAnOldCopy
 };
 enum class StartStep : uint8_t { kStart, kMoveAside, kJoin, kFindBackups, kRestore, kFound, kWait };
 struct StartDecision {
   StartStep step = StartStep::kWait;
   std::string reason;  // to wait, with what a person can do
 };
+// Whether data that has lacked this revision of the record must stay closed. A quorum of old
+// copies would write another history, and overwrite a newer volume with it.
+bool StaysAnOldCopy(int64_t missed_revision, const Surroundings& around);
 StartDecision DecideStart(const Names& names, const StartFacts& facts);
 
 struct MemberFacts {
@@ -67,9 +71,6 @@ struct MemberFacts {
   bool was_recorded = true;  // the record has had this member
   Position applied;          // read after the record
   bool records_position = false;
-  // The record's revision, if this member has lacked that after a linearizable read. It stands in
-  // for a record that cannot be read.
-  int64_t missed_revision = 0;
 };
 enum class RunStep : uint8_t {
   kGoOn,
@@ -95,7 +96,7 @@ uint64_t LivingLeader(const MemberFacts& facts);
 // Whether its cluster runs, but may not know this member, or this member none of its peers. A
 // survivor's step can leave that.
 bool SeemsLeftOut(const MemberFacts& facts);
-// The record's revision, if this member's data may lack it; otherwise 0.
+// The record's revision, if this member has not applied it; otherwise 0.
 int64_t MissedRevision(const Names& names, const MemberFacts& facts);
 // For a member that has caught up: how the record shows that its data is an old copy, or empty.
 std::optional<std::string> SignOfOldData(const Names& names, const MemberFacts& facts);

@@ -196,8 +196,7 @@ bool KeepsRunRules(int ordinal, const MemberFacts& facts, const RunDecision& dec
   if (record != nullptr && !record->members.contains(IdOf(ordinal)) && facts.leader == 0)
     return decision.step == RunStep::kWait;
   if (record != nullptr && facts.leader != 0 &&
-      (record->members.contains(0x99) || record->position.revision > 0 ||
-       !record->members.contains(IdOf(ordinal)))) {
+      (record->members.contains(0x99) || !record->members.contains(IdOf(ordinal)))) {
     return decision.step == (leads ? RunStep::kWait : RunStep::kGoOn) &&
            ReasonNotToServe(NamesOf(ordinal), facts).has_value();
   }
@@ -317,19 +316,18 @@ TEST(PodTable, AnOldCopyStaysOneUntilAPersonDecides) {
                     .around = {3, Ahead(), {}},
                     .applied = {.index = 30, .revision = 9},
                     .records_position = true};
-  EXPECT_THAT(ReasonNotToServe(names, facts).value_or(""), HasSubstr("cluster's revision 10"));
+  EXPECT_EQ(MissedRevision(names, facts), 10);
+  EXPECT_EQ(RecordAfter(Ahead(), names, facts).position, Ahead().position);
   facts.applied.revision = 11;
-  EXPECT_EQ(ReasonNotToServe(names, facts), std::nullopt);
+  EXPECT_EQ(MissedRevision(names, facts), 0);
   EXPECT_EQ(RecordAfter(Ahead(), names, facts).position, facts.applied);
-  facts.applied.revision = 9;
-  facts.missed_revision = 10;
-  EXPECT_EQ(DecideRun(names, facts).step, RunStep::kWait);
-  facts.around.record = Down();
-  EXPECT_NE(ReasonNotToServe(names, facts), std::nullopt);
-  for (const MaybeRecord& record : std::vector<MaybeRecord>{std::optional<Record>(), Served()}) {
-    facts.around.record = record;
-    EXPECT_EQ(ReasonNotToServe(names, facts), std::nullopt);
-  }
+
+  EXPECT_TRUE(StaysAnOldCopy(10, {.record = Ahead()}));
+  EXPECT_TRUE(StaysAnOldCopy(10, {.record = Down()}));
+  EXPECT_FALSE(StaysAnOldCopy(10, {.record = std::optional<Record>()}));
+  EXPECT_FALSE(StaysAnOldCopy(10, {.record = Served()}));
+  const StartFacts closed{.own = Holding::kRemoved, .around = facts.around, .missed_revision = 10};
+  EXPECT_THAT(DecideStart(names, closed).reason, HasSubstr("cluster's revision 10"));
 }
 
 TEST(PodTable, AMemberUnderAnotherUrlSaysSoAndDoesNotServe) {
