@@ -223,23 +223,24 @@ def test_a_copy_from_before_the_others_joined_is_not_served_while_they_are_away(
     private_dns.run(puts_a_copy_back)
 
 
-def write_and_await_record(api, pod):
-    revision = int(pod.as_root("kv/put", {"key": b64("key")})["header"]["revision"])
-    wait_for("the record's position", lambda: int(api.record["data"]["position"].split()[1]) >= revision, seconds=60)
-    return revision
+def write_and_await_record(api, pod, path="kv/put", request=None):
+    pod.as_root(path, request or {"key": b64("key")})
+    status = pod.as_root("auth/status", {})
+    changes = int(status["header"]["revision"]) + int(status["authRevision"])
+    wait_for("the record's position", lambda: int(api.record["data"]["position"].split()[1]) >= changes)
 
 
-def puts_a_copy_with_the_same_members_back(resolver):
+def puts_a_copy_with_the_same_members_back(resolver, change):
     with release(resolver, 1) as (api, (pod, *_)):
         serve(pod)
         pod.stop()
         copy = shutil.copytree(pod.data_dir, f"{pod.data_dir}.copy")
         serve(pod)
-        revision = write_and_await_record(api, pod)
+        write_and_await_record(api, pod, change, {"name": "shop"} if change == "auth/role/add" else None)
 
         pod.lose_volume()
         Path(copy).rename(pod.data_dir)
-        pod.start(wait=False).await_text(f"lacks the cluster's revision {revision}")
+        pod.start(wait=False).await_text("lacks later changes")
         assert not pod.says(SERVES)
         pod.kill()
         api.is_down = True
@@ -250,8 +251,9 @@ def puts_a_copy_with_the_same_members_back(resolver):
         assert not pod.has_the_key()
 
 
-def test_an_older_copy_with_the_same_members_waits_for_a_person():
-    private_dns.run(puts_a_copy_with_the_same_members_back)
+@pytest.mark.parametrize("change", ["kv/put", "auth/role/add"])
+def test_an_older_copy_with_the_same_members_waits_for_a_person(change):
+    private_dns.run(puts_a_copy_with_the_same_members_back, change)
 
 
 def puts_two_of_three_copies_back(resolver):
@@ -269,7 +271,7 @@ def puts_two_of_three_copies_back(resolver):
             pod.lose_volume()
             Path(f"{pod.data_dir}.copy").rename(pod.data_dir)
             pod.start(wait=False)
-        wait_for("an old copy to close", lambda: any(pod.says("lacks the record's revision") for pod in older))
+        wait_for("an old copy to close", lambda: any(pod.says("is behind the record") for pod in older))
         newest.start(wait=False)
 
         def serves():

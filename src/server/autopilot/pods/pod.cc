@@ -4,6 +4,7 @@
 #include <set>
 #include <utility>
 
+#include "auth/policy.h"
 #include "base/bytes.h"
 #include "base/log.h"
 #include "base/status.h"
@@ -20,7 +21,7 @@ constexpr base::Duration kBusyLookInterval = std::chrono::milliseconds(500);
 // Between two writes of the record's position. The keeper's default RPO is the same.
 constexpr base::Duration kPositionInterval = std::chrono::seconds(10);
 constexpr base::Duration kLeftOutTimeMax = std::chrono::seconds(15);
-constexpr char kLacksRevision[] = "its data is an old copy, which lacks the record's revision";
+constexpr char kLacksChanges[] = "its data is an old copy, which is behind the record";
 
 // It exists once the record has had this member, which may then start without the API server.
 std::string AdmissionPath(const member::MemberOptions& options) {
@@ -28,7 +29,9 @@ std::string AdmissionPath(const member::MemberOptions& options) {
 }
 
 Position AppliedBy(member::Member& member) {
-  return {.index = member.applied_index(), .revision = member.store().current_revision()};
+  return {.index = member.applied_index(),
+          .changes = member.store().current_revision() +
+                     static_cast<int64_t>(member.auth().policy()->revision)};
 }
 
 }  // namespace
@@ -37,7 +40,8 @@ MemberFacts Pod::FactsOf(member::Member& member) const {
   MemberFacts facts{.leader = member.leader(),
                     .view = member.membership(),
                     .restore = options_.restore,
-                    .applied = AppliedBy(member)};
+                    .applied = AppliedBy(member),
+                    .revision = member.store().current_revision()};
   facts.own = {.holding = Holding::kMember,
                .cluster_id = member.cluster_id(),
                .member_id = member.id(),
@@ -129,7 +133,7 @@ absl::Status Pod::CheckNotLeftOut(const MemberFacts& facts) {
   // It began to serve while it could not read the record.
   std::optional<std::string> old_data;
   if (is_admitted_ && facts.leader == facts.own.member_id) {
-    old_data = MissedRevision(names(), facts) != 0 ? kLacksRevision : SignOfOldData(names(), facts);
+    old_data = MissedChanges(names(), facts) != 0 ? kLacksChanges : SignOfOldData(names(), facts);
   }
   if (!old_data.has_value() && !SeemsLeftOut(facts)) {
     left_out_since_.reset();
@@ -145,20 +149,20 @@ absl::Status Pod::CheckNotLeftOut(const MemberFacts& facts) {
 }
 
 std::string Pod::MissedPath(const member::MemberOptions& options) {
-  return base::JoinPath(member::PathsOf(options).member_dir, "missed-revision");
+  return base::JoinPath(member::PathsOf(options).member_dir, "missed-changes");
 }
 
 absl::Status Pod::CheckReachesRecord(member::Member& member, MemberFacts facts) {
-  if (MissedRevision(names(), facts) == 0) return absl::OkStatus();
+  if (MissedChanges(names(), facts) == 0) return absl::OkStatus();
   RETURN_IF_ERROR(base::Annotate(
       AwaitCall(release_, [&](member::StatusCallback done) { member.Read(std::move(done)); }),
       "it has not caught up with the record"));
   facts.applied = AppliedBy(member);
-  const int64_t missed = MissedRevision(names(), facts);
+  const int64_t missed = MissedChanges(names(), facts);
   if (missed == 0) return absl::OkStatus();
   RETURN_IF_ERROR(base::WriteFileAtomically(*member.options().files, MissedPath(member.options()),
                                             std::to_string(missed), 0600));
-  return member::WithFault(member::Fault::kRemoved, absl::NotFoundError(kLacksRevision));
+  return member::WithFault(member::Fault::kRemoved, absl::NotFoundError(kLacksChanges));
 }
 
 absl::Status Pod::TryToAdmit(member::Member& member) {

@@ -70,7 +70,7 @@ class Pod {
   absl::Status UpdateRecord(member::Member& member, MemberFacts facts,
                             bool has_gone_on_alone = false);
   absl::Status CheckReachesRecord(member::Member& member, MemberFacts facts);
-  // Of the file that has the record's revision, if the data has been found to lack it.
+  // Of the file that has the record's changes, if the data has been found to lack some.
   static std::string MissedPath(const member::MemberOptions& options);
   absl::Status TryToAdmit(member::Member& member);
   absl::Status Take(const RunDecision& decision, member::Member& member, const MemberFacts& facts);

@@ -38,9 +38,9 @@ class Pod::Starter {
     options_.join_existing = true;  // no start founds a cluster, unless Found says so
     RETURN_IF_ERROR(base::RemoveTree(files_, staging_));
     while (true) {
-      ASSIGN_OR_RETURN(const int64_t missed_revision, ReadMissedRevision());
+      ASSIGN_OR_RETURN(const int64_t missed_changes, ReadMissedChanges());
       StartFacts facts = Observe();
-      facts.missed_revision = missed_revision;
+      facts.missed_changes = missed_changes;
       StartDecision decision = DecideStart(names_, facts);
       if (decision.step == StartStep::kFindBackups) {
         // That takes long, so the rest is read again.
@@ -92,11 +92,11 @@ class Pod::Starter {
   }
 
   // 0 unless its data is known to be an old copy. Forgets that once a person has accepted the copy.
-  absl::StatusOr<int64_t> ReadMissedRevision() {
+  absl::StatusOr<int64_t> ReadMissedChanges() {
     const std::string path = MissedPath(options_);
     if (!base::Exists(files_, path)) return 0;
     ASSIGN_OR_RETURN(const std::string text, base::ReadFile(files_, path));
-    // If the file is damaged, the member's admission finds the revision again.
+    // If the file is damaged, the member's admission finds that out again.
     int64_t missed = 0;
     if (absl::SimpleAtoi(text, &missed) && missed > 0 &&
         StaysAnOldCopy(missed, pod_.ReadRelease())) {
@@ -112,7 +112,7 @@ class Pod::Starter {
     StartFacts facts{.restore = pod_.options_.restore,
                      .backups = backups_,
                      .undo_until = pod_.options_.undo_until,
-                     .now = pod_.clock_.Wall()};
+                     .started = started_};
     // The pod may have moved its files aside.
     if (!base::Exists(files_, member::PathsOf(options_).member_dir)) found_.reset();
     // Reading them may take long, and they do not change while they are a fault's.
@@ -228,9 +228,11 @@ class Pod::Starter {
     RETURN_IF_ERROR(base::MakeDirectoriesDurably(files_, options_.data_dir, 0700));
     RETURN_IF_ERROR(base::Annotate(
         release_.Restore(source, staging_),
-        fmt::format("restoring {} failed. Run no restore in the pod: if a point must be chosen, "
-                    "set restore.to and restore.undoUntil, and delete the pods. The cause",
-                    source)));
+        fmt::format(
+            "restoring {} failed. Run no restore in the pod. If the cause is a break in history "
+            "that was intended, run 'engram-keeper accept' in the container 'keeper'. If a point "
+            "must be chosen, set restore.to and restore.undoUntil, and delete the pods. The cause",
+            source)));
     is_staged_ = true;
     return absl::OkStatus();
   }
@@ -255,6 +257,7 @@ class Pod::Starter {
   member::MemberOptions& options_;
   base::Files& files_;
   const std::string staging_;
+  const base::Duration started_ = pod_.clock_.Wall();
   std::optional<replace::Cause> found_;
   std::optional<replace::OwnData> data_;
   std::optional<absl::StatusOr<Backups>> backups_;

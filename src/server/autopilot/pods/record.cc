@@ -19,7 +19,7 @@ std::string MembersText(const std::map<uint64_t, int>& members) {
 }
 
 std::string PositionText(const Position& position) {
-  return fmt::format("{} {}", position.index, position.revision);
+  return fmt::format("{} {}", position.index, position.changes);
 }
 
 }  // namespace
@@ -70,7 +70,7 @@ absl::StatusOr<Record> DecodeRecord(std::string_view config_map) {
   while (words >> std::dec >> ordinal >> std::hex >> id && ordinal >= 0 && ordinal < kPodsMax)
     record.members[id] = ordinal;
   const std::string position = TextAt(json, {"data", "position"});
-  std::istringstream(position) >> record.position.index >> record.position.revision;
+  std::istringstream(position) >> record.position.index >> record.position.changes;
   if (!base::ParseHexId(TextAt(json, {"data", "cluster"}), &record.cluster_id) ||
       (served != "true" && served != "false") || MembersText(record.members) != members ||
       PositionText(record.position) != position || record.version.empty()) {

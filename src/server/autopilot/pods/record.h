@@ -18,7 +18,8 @@ inline constexpr char kSurvivorAnnotation[] = "engram/survivor";
 // What a leader had applied.
 struct Position {
   uint64_t index = 0;
-  int64_t revision = 0;
+  int64_t changes =
+      0;  // the revision plus the auth revision: only clients raise it, unlike `index`
   friend bool operator==(const Position&, const Position&) = default;
 };
 

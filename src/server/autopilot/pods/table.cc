@@ -22,6 +22,12 @@ std::string DeleteRecordCommand(const Names& names) {
   return fmt::format("{} delete configmap {}", Kubectl(names), names.Record());
 }
 
+// Backups may be older than any volume, as after an outage of the bucket.
+std::string WindowsCommand(const Names& names) {
+  return fmt::format("{} exec {} -c keeper -- engram-keeper windows", Kubectl(names),
+                     names.Pod(names.ordinal));
+}
+
 // The annotation for a pod that is known to lack writes says so, which a routine step does not.
 std::string SurvivorName(const Names& names, int ordinal, bool is_behind) {
   return names.Pod(ordinal) + (is_behind ? ":behind" : "");
@@ -32,7 +38,7 @@ bool IsNamedSurvivor(const Names& names, const Record& record, bool is_behind) {
          record.survivor == SurvivorName(names, names.ordinal, is_behind);
 }
 
-std::string LostQuorum(const Names& names, const Record& record, int survivor, bool is_behind) {
+std::string LostQuorum(const Names& names, int survivor, bool is_behind, int64_t own_revision) {
   const std::string command =
       fmt::format("{} annotate --overwrite configmap {} {}={}", Kubectl(names), names.Record(),
                   kSurvivorAnnotation, SurvivorName(names, survivor, is_behind));
@@ -41,12 +47,13 @@ std::string LostQuorum(const Names& names, const Record& record, int survivor, b
         "a majority of the members has lost its data. To go on with that of {}, run: {}",
         names.Pod(survivor), command);
   }
+  if (survivor != names.ordinal)
+    return "a majority of the members has lost its data. See the log of " + names.Pod(survivor);
   return fmt::format(
-      "a majority of the members has lost its data, and {} is behind: it lacks what the cluster "
-      "had "
-      "at revision {}. If there are backups, restore them: delete the remaining claims and their "
-      "pods. Only to give those writes up, run: {}",
-      names.Pod(survivor), record.position.revision, command);
+      "a majority of the members has lost its data, and this pod lacks some of their writes: it "
+      "has revision {}. Only if '{}' shows a later one, restore the backups by deleting the "
+      "remaining claims and their pods. Otherwise run: {}",
+      own_revision, WindowsCommand(names), command);
 }
 
 // A silent pod may hold anything.
@@ -134,11 +141,13 @@ StartDecision DecideGoingBack(const Names& names, const StartFacts& facts) {
         "all that came after {0}, set restore.undoUntil to {1}. Then delete the pods",
         base::GoQuote(facts.restore), base::Rfc3339(backups.end, 0));
   }
-  if (facts.undo_until <= std::max(facts.now, backups.end)) return {.step = StartStep::kRestore};
+  if (facts.undo_until <= std::max(facts.started, backups.end))
+    return {.step = StartStep::kRestore};
   return WaitToStart(
-      "restore.undoUntil is in the future. Set it to {}, where the backups end, and delete the "
-      "pods",
-      base::Rfc3339(backups.end, 0));
+      "restore.undoUntil was in the future when this pod started. For the newest backup, take the "
+      "restore out of the values. To give up all that came after {}, set restore.undoUntil to {}. "
+      "Then delete the pods",
+      base::GoQuote(facts.restore), base::Rfc3339(backups.end, 0));
 }
 
 // No pod has data, and this is pod 0.
@@ -257,7 +266,7 @@ RunDecision DecideWithoutLeader(const Names& names, const MemberFacts& facts) {
       facts.own.last_index == index) {
     return {.step = RunStep::kGoOnAlone};
   }
-  return WaitToRun(LostQuorum(names, *record, -lowest, is_behind));
+  return WaitToRun(LostQuorum(names, -lowest, is_behind, facts.revision));
 }
 
 // What the lost members had is then given up.
@@ -324,9 +333,9 @@ std::set<std::string> UrlsWithQuorum(const Names& names, const Surroundings& aro
   return urls;
 }
 
-bool StaysAnOldCopy(int64_t missed_revision, const Surroundings& around) {
+bool StaysAnOldCopy(int64_t missed_changes, const Surroundings& around) {
   return !around.record.ok() ||
-         around.record->value_or(Record()).position.revision >= missed_revision;
+         around.record->value_or(Record()).position.changes >= missed_changes;
 }
 
 StartDecision DecideStart(const Names& names, const StartFacts& facts) {
@@ -336,13 +345,13 @@ StartDecision DecideStart(const Names& names, const StartFacts& facts) {
   if (!UrlsWithQuorum(names, facts.around).empty())
     return {.step = facts.own == Holding::kRemoved ? StartStep::kMoveAside : StartStep::kJoin};
   if (auto silence = Silence(names, facts.around)) return {.reason = *std::move(silence)};
-  if (facts.missed_revision != 0) {
+  if (facts.missed_changes != 0) {
     return WaitToStart(
-        "its data is an old copy, which lacks the cluster's revision {}. If another pod has newer "
-        "data, see its log. Otherwise put the newer volumes back; or to restore the backups, "
-        "delete "
-        "all claims and pods. To run on this copy all the same, run: {}",
-        facts.missed_revision, DeleteRecordCommand(names));
+        "its data is an old copy, which lacks later changes. If another pod has newer data, see "
+        "its log. Otherwise put the newer volumes back. Only if '{}' shows backups that are newer "
+        "than this copy, restore them by deleting all claims and pods. To run on this copy, delete "
+        "any newer claim, and run: {}",
+        WindowsCommand(names), DeleteRecordCommand(names));
   }
   if (auto wait = WaitForHolders(names, facts)) return *std::move(wait);
   if (names.ordinal == 0) return DecideOrigin(names, facts);
@@ -353,7 +362,7 @@ StartDecision DecideStart(const Names& names, const StartFacts& facts) {
 Record RecordAfter(Record record, const Names& names, const MemberFacts& facts) {
   if (IsSnapshotFile(facts.restore)) record.restored = facts.restore;
   if (HasGoneOnAlone(names, record, facts)) record.position = {};
-  if (facts.records_position && facts.applied.revision > record.position.revision)
+  if (facts.records_position && facts.applied.changes > record.position.changes)
     record.position = facts.applied;
   return Updated(std::move(record), names, facts.own.cluster_id, *facts.view);
 }
@@ -395,10 +404,10 @@ bool SeemsLeftOut(const MemberFacts& facts) {
   return cluster_runs;
 }
 
-int64_t MissedRevision(const Names& names, const MemberFacts& facts) {
+int64_t MissedChanges(const Names& names, const MemberFacts& facts) {
   const Record* const record = facts.around.known_record();
   if (record == nullptr || HasGoneOnAlone(names, *record, facts)) return 0;
-  return facts.applied.revision < record->position.revision ? record->position.revision : 0;
+  return facts.applied.changes < record->position.changes ? record->position.changes : 0;
 }
 
 std::optional<std::string> SignOfOldData(const Names& names, const MemberFacts& facts) {

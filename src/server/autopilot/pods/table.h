@@ -48,17 +48,17 @@ struct StartFacts {
   std::optional<absl::StatusOr<Backups>> backups;  // empty until kFindBackups
   // Wall times. A point or a file may undo what was backed up until the first.
   base::Duration undo_until{};
-  base::Duration now{};
-  int64_t missed_revision = 0;  // why `own` is kRemoved; see StaysAnOldCopy
+  base::Duration started{};    // of this wait, so that no time that was in the future comes true
+  int64_t missed_changes = 0;  // why `own` is kRemoved; see StaysAnOldCopy
 };
 enum class StartStep : uint8_t { kStart, kMoveAside, kJoin, kFindBackups, kRestore, kFound, kWait };
 struct StartDecision {
   StartStep step = StartStep::kWait;
   std::string reason;  // to wait, with what a person can do
 };
-// Whether data that has lacked this revision of the record must stay closed. A quorum of old
+// Whether data that has lacked these changes of the record must stay closed. A quorum of old
 // copies would write another history, and overwrite a newer volume with it.
-bool StaysAnOldCopy(int64_t missed_revision, const Surroundings& around);
+bool StaysAnOldCopy(int64_t missed_changes, const Surroundings& around);
 StartDecision DecideStart(const Names& names, const StartFacts& facts);
 
 struct MemberFacts {
@@ -70,6 +70,7 @@ struct MemberFacts {
   std::string restore = kRestoreLatest;
   bool was_recorded = true;  // the record has had this member
   Position applied;          // read after the record
+  int64_t revision = 0;
   bool records_position = false;
 };
 enum class RunStep : uint8_t {
@@ -96,8 +97,8 @@ uint64_t LivingLeader(const MemberFacts& facts);
 // Whether its cluster runs, but may not know this member, or this member none of its peers. A
 // survivor's step can leave that.
 bool SeemsLeftOut(const MemberFacts& facts);
-// The record's revision, if this member has not applied it; otherwise 0.
-int64_t MissedRevision(const Names& names, const MemberFacts& facts);
+// The record's changes, if this member has not applied them all; otherwise 0.
+int64_t MissedChanges(const Names& names, const MemberFacts& facts);
 // For a member that has caught up: how the record shows that its data is an old copy, or empty.
 std::optional<std::string> SignOfOldData(const Names& names, const MemberFacts& facts);
 // Before its first client: why to wait, or empty. It needs the peers if the record is unread.

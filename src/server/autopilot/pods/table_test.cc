@@ -77,7 +77,7 @@ Record Served(std::string survivor = "") {
 // Of a cluster that has got further than any pod.
 Record Ahead(std::string survivor = "") {
   Record record = Served(std::move(survivor));
-  record.position = {.index = 20, .revision = 10};
+  record.position = {.index = 20, .changes = 10};
   return record;
 }
 
@@ -279,14 +279,14 @@ TEST(PodTable, GoingBackUndoesOnlyWhatAPersonHasGivenUp) {
                      .restore = source,
                      .backups = kSomeBackups,
                      .undo_until = kBackupsEnd - kSecond,
-                     .now = 2 * kBackupsEnd};
+                     .started = 2 * kBackupsEnd};
     EXPECT_THAT(DecideStart(NamesOf(0), facts).reason,
                 HasSubstr("set restore.undoUntil to 1970-01-01T01:00:00Z"));
-    facts.undo_until = facts.now;
+    facts.undo_until = facts.started;
     EXPECT_EQ(DecideStart(NamesOf(0), facts).step, StartStep::kRestore);
     facts.undo_until += kSecond;
     EXPECT_THAT(DecideStart(NamesOf(0), facts).reason, HasSubstr("in the future"));
-    facts.now = {};
+    facts.started = {};
     facts.undo_until = kBackupsEnd;
     EXPECT_EQ(DecideStart(NamesOf(0), facts).step, StartStep::kRestore) << "a clock was ahead";
   }
@@ -314,20 +314,20 @@ TEST(PodTable, AnOldCopyStaysOneUntilAPersonDecides) {
                     .leader = IdOf(0),
                     .view = Voters(3),
                     .around = {3, Ahead(), {}},
-                    .applied = {.index = 30, .revision = 9},
+                    .applied = {.index = 30, .changes = 9},
                     .records_position = true};
-  EXPECT_EQ(MissedRevision(names, facts), 10);
+  EXPECT_EQ(MissedChanges(names, facts), 10);
   EXPECT_EQ(RecordAfter(Ahead(), names, facts).position, Ahead().position);
-  facts.applied.revision = 11;
-  EXPECT_EQ(MissedRevision(names, facts), 0);
+  facts.applied.changes = 11;
+  EXPECT_EQ(MissedChanges(names, facts), 0);
   EXPECT_EQ(RecordAfter(Ahead(), names, facts).position, facts.applied);
 
   EXPECT_TRUE(StaysAnOldCopy(10, {.record = Ahead()}));
   EXPECT_TRUE(StaysAnOldCopy(10, {.record = Down()}));
   EXPECT_FALSE(StaysAnOldCopy(10, {.record = std::optional<Record>()}));
   EXPECT_FALSE(StaysAnOldCopy(10, {.record = Served()}));
-  const StartFacts closed{.own = Holding::kRemoved, .around = facts.around, .missed_revision = 10};
-  EXPECT_THAT(DecideStart(names, closed).reason, HasSubstr("cluster's revision 10"));
+  const StartFacts closed{.own = Holding::kRemoved, .around = facts.around, .missed_changes = 10};
+  EXPECT_THAT(DecideStart(names, closed).reason, HasSubstr("an old copy"));
 }
 
 TEST(PodTable, AMemberUnderAnotherUrlSaysSoAndDoesNotServe) {

@@ -169,6 +169,11 @@ std::optional<Decision> CheckPeers(const Self& self, const Observation& seen) {
   if (seen.quorum.ok()) return std::nullopt;
   const absl::Status& error = seen.quorum.status();
   if (absl::IsPermissionDenied(error)) return WaitWithoutCredentials(self, seen);
+  if (self.is_pod) {
+    return Because(Step::kWait,
+                   "the other pods serve no clients yet ({}). If this lasts, see their logs",
+                   base::Message(error));
+  }
   return Because(
       Step::kWait,
       "the other members have no quorum, or their client URLs cannot be used ({}). "
@@ -232,7 +237,7 @@ std::optional<Decision> CheckMayBegin(const Self& self, const Observation& seen,
     return Because(Step::kGiveUp,
                    "it was replaced {} times within a day, so its disk may be failing. Replace the "
                    "disk, or delete {} to allow more",
-                   recent, self.journal_path);
+                   recent, self.is_pod ? "this pod's claim and the pod" : self.journal_path);
   }
   // A member votes before it has passed its corruption check, and serves clients only after.
   if (!HoldsForMajority(seen.quorum->cluster, [&](const cluster::Member& voter) {
