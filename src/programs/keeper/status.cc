@@ -25,7 +25,7 @@ constexpr FlagSpec kStatusFlags[] = {
 std::string RetentionText(const ops::StatusResult& status) {
   const agent::RetentionRun& last = status.retention;
   if (status.retention_every == base::Duration(0)) return "manual";
-  if (!last.stopped.empty()) return "STOPPED: " + last.stopped;
+  if (!last.stopped.empty()) return "STOPPED at the last run: " + last.stopped;
   if (last.at == catalog::Time(0)) return "not yet run";
   const base::Duration left =
       catalog::NextDue(status.now, last.at, status.retention_every) - status.now;
