@@ -271,7 +271,8 @@ def puts_two_of_three_copies_back(resolver):
             pod.lose_volume()
             Path(f"{pod.data_dir}.copy").rename(pod.data_dir)
             pod.start(wait=False)
-        wait_for("an old copy to close", lambda: any(pod.says("is behind the record") for pod in older))
+        for pod in older:
+            pod.await_text("is behind the record")
         newest.start(wait=False)
 
         def serves():

@@ -62,8 +62,8 @@ Pod::Pod(PodOptions options, Release& release, const base::Clock& clock)
 PodState Pod::state() const {
   const base::MutexLock lock(mutex_);
   PodState state = state_;
-  state.is_stopping = is_stopping_;
-  state.has_quorum &= !has_let_go_;
+  state.is_stopping = is_stopping_ || is_old_copy_;
+  state.has_quorum &= !has_let_go_ && !is_old_copy_;
   return state;
 }
 
@@ -76,7 +76,7 @@ void Pod::OnClosed() {
   Publish({.holding = Holding::kFiles});
   watch_log_.OnProgress();
   left_out_since_.reset();
-  is_admitted_ = false;
+  is_admitted_ = is_old_copy_ = false;
 }
 
 bool Pod::MayStop() const {
@@ -162,7 +162,23 @@ absl::Status Pod::CheckReachesRecord(member::Member& member, MemberFacts facts) 
   if (missed == 0) return absl::OkStatus();
   RETURN_IF_ERROR(base::WriteFileAtomically(*member.options().files, MissedPath(member.options()),
                                             std::to_string(missed), 0600));
+  RETURN_IF_ERROR(AwaitOtherCopies(std::move(facts)));
   return member::WithFault(member::Fault::kRemoved, absl::NotFoundError(kLacksChanges));
+}
+
+// The rest of its quorum is as old, and needs this member for the read that shows it.
+absl::Status Pod::AwaitOtherCopies(MemberFacts facts) {
+  is_old_copy_ = true;
+  const auto is_unaware = [](const auto& peer) {
+    return peer.second.ok() && peer.second->holding == Holding::kMember &&
+           !peer.second->is_stopping;
+  };
+  for (const base::Duration end = clock_.Monotonic() + kLeftOutTimeMax; clock_.Monotonic() < end;) {
+    AskPeers(*facts.view, &facts.around);
+    if (std::ranges::none_of(facts.around.peers, is_unaware)) break;
+    RETURN_IF_ERROR(release_.Pause(kWatchInterval));
+  }
+  return absl::OkStatus();
 }
 
 absl::Status Pod::TryToAdmit(member::Member& member) {

@@ -70,6 +70,7 @@ class Pod {
   absl::Status UpdateRecord(member::Member& member, MemberFacts facts,
                             bool has_gone_on_alone = false);
   absl::Status CheckReachesRecord(member::Member& member, MemberFacts facts);
+  absl::Status AwaitOtherCopies(MemberFacts facts);
   // Of the file that has the record's changes, if the data has been found to lack some.
   static std::string MissedPath(const member::MemberOptions& options);
   absl::Status TryToAdmit(member::Member& member);
@@ -88,6 +89,7 @@ class Pod {
   bool has_looked_while_stopping_ = false;
   std::atomic<bool> is_stopping_{false};
   std::atomic<bool> is_admitted_{false};
+  std::atomic<bool> is_old_copy_{false};  // and about to close
   std::atomic<bool> has_let_go_{false};
   std::atomic<bool> goes_on_alone_{false};    // at the next start
   std::atomic<uint64_t> retired_cluster_{0};  // of its files, while the record names another
