@@ -210,6 +210,7 @@ def test_an_emptied_release_goes_back_to_a_time(new_release):
         release.values["restore"] = {"to": point, "undoUntil": now()}
         release.sh(INSTALL)
     assert too_late in release.lost
+    release.sh(DELETE_RECORD)  # the leader writes it again
     safe = await_backup(release)
 
     release.lose_volumes(0)

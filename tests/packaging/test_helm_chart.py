@@ -11,7 +11,7 @@ from harness import programs
 from machine import BUILD, VERSION, run
 
 SOURCE = ROOT / "deploy/chart"
-TIME = "2027-01-08T14:30:00Z"
+TIME = "2026-08-10T14:30:00Z"
 BACKUPS = {"backups": {"secret": "engram-keeper"}}
 SNAPSHOT = {"volume": {"persistentVolumeClaim": {"claimName": "snapshots"}}, "file": "old/snapshot.db"}
 EVERYTHING = {**BACKUPS, "auth": {"secret": "root"}, "tls": {"issuerRef": {"name": "ca"}}, "monitoring": {"enabled": True, "labels": {"release": "prometheus"}},
@@ -54,7 +54,9 @@ def test_an_upgrade_renders_as_an_install_and_scaling_restarts_no_pod(chart):
     scaled = render(chart, {**EVERYTHING, "replicas": 0}, "--is-upgrade")
     assert scaled["StatefulSet", "etcd"]["spec"].pop("replicas") == 0 and installed["StatefulSet", "etcd"]["spec"].pop("replicas") == 3
     assert scaled == installed
-    assert not re.search(r"\b(lookup|IsInstall|IsUpgrade|rand[A-Z]\w*|now|helm\.sh/hook)\b", "".join(path.read_text() for path in SOURCE.glob("templates/*")))
+    templates = {path.name: path.read_text() for path in SOURCE.glob("templates/*")}
+    assert not re.search(r"\b(lookup|IsInstall|IsUpgrade|rand[A-Z]\w*|helm\.sh/hook)\b", "".join(templates.values()))
+    assert [name for name, text in templates.items() if re.search(r"\bnow\b", text)] == ["_checks.tpl"]  # which renders nothing
 
 
 @pytest.mark.parametrize("values", [{}, EVERYTHING, *({**BACKUPS, "restore": {"to": to, "undoUntil": TIME}} for to in (TIME, 123456789))],
@@ -133,6 +135,8 @@ def test_the_alerts_are_ours_and_get_their_jobs(chart, backups):
     ({**BACKUPS, "restore": {"to": TIME}}, "Set restore.undoUntil"),
     ({**BACKUPS, "restore": {"to": 7, "undoUntil": "now"}}, "give a time such as"),
     ({**BACKUPS, "restore": {"to": 7, "undoUntil": "9999-01-01T00:00:00Z"}}, "in this century"),
+    ({**BACKUPS, "restore": {"to": 7, "undoUntil": "2099-01-01T00:00:00Z"}}, "in the future"),
+    ({**BACKUPS, "restore": {"to": TIME, "undoUntil": "2026-08-10T15:00:00+01:00"}}, "before restore.to"),
     ({"restore": {"file": "a.db"}}, "needs both"),
     ({"restore": {"volume": SNAPSHOT["volume"]}}, "needs both"),
     ({"restore": {**SNAPSHOT, "to": "never"}}, "set only one"),

@@ -107,6 +107,7 @@ namespace sim {
   X(kRollingRestarts, "rolling restarts") \
   X(kGracePeriodsUsed, "pods that stayed for their whole grace period") \
   X(kLostVolumes, "lost volumes and deleted claims") \
+  X(kOldCopies, "times that old copies of all volumes were put back") \
   X(kDeletedNamespaces, "deleted namespaces") \
   X(kUnreportedWrites, "writes of the record that failed and took effect") \
   X(kStaleNames, "responses from the wrong pod") \

@@ -41,6 +41,15 @@
   {{- fail (printf "restore.%s is %q, which is no time of the calendar in this century" $key $text) }}
 {{- end }}
 {{- end }}
+{{- with .undoUntil }}
+{{- $until := toDate "2006-01-02T15:04:05Z07:00" . }}
+{{- if $until.After (now | dateModify "1s") }}
+  {{- fail (printf "restore.undoUntil is %s, which is in the future, and would give up writes that are yet to come. It is now %s" . (dateInZone "2006-01-02T15:04:05Z" now "UTC")) }}
+{{- end }}
+{{- if and (contains "T" $to) ($until.Before (toDate "2006-01-02T15:04:05Z07:00" $to)) }}
+  {{- fail (printf "restore.undoUntil is %s, which is before restore.to: give the present time" .) }}
+{{- end }}
+{{- end }}
 {{- if ne (empty .file) (empty .volume) }}
   {{- fail "a snapshot needs both restore.volume and restore.file, its path in that volume" }}
 {{- end }}
@@ -61,7 +70,7 @@
 {{- $own := list
   "name" "data-dir" "wal-dir" "config-file" "force-new-cluster" "initial-cluster.*" "discovery.*" "listen-.*" ".*advertise-.*"
   "(peer-)?(auto-tls|client-cert-auth|trusted-ca-file|(client-)?(cert|key)-file)" "peer-cert-allowed-.*" ".*peer-skip-client-san-verification"
-  "engram-(statefulset|root-password-file|backups|restore|undo-until|cluster-record|autopilot|autopilot-credentials-file)" "help" "h" "version" }}
+  "engram-(statefulset|pod-uid|root-password-file|backups|restore|undo-until|cluster-record|autopilot|autopilot-credentials-file)" "help" "h" "version" }}
 {{- range $flag, $_ := .Values.flags }}
 {{- if not (regexMatch "^[a-z][a-z0-9-]*$" $flag) }}
   {{- fail (printf "flags: %q is no flag's name; write it without dashes in front, as in {auto-compaction-retention: 1h}" $flag) }}

@@ -48,6 +48,8 @@ securityContext:
 env:
   - name: POD_NAME
     valueFrom: {fieldRef: {fieldPath: metadata.name}}
+  - name: POD_UID
+    valueFrom: {fieldRef: {fieldPath: metadata.uid}}
   {{- if $tls }}
   - {name: ETCDCTL_ENDPOINTS, value: "https://localhost:2379"}
   - {name: ETCDCTL_CACERT, value: /etc/engram/tls/ca.crt}

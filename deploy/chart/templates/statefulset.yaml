@@ -80,6 +80,7 @@ spec:
           args:
             - --engram-statefulset={{ $name }}
             - --name=$(POD_NAME)
+            - --engram-pod-uid=$(POD_UID)
             - --data-dir={{ .Values.storage.mountPath }}/data
             - --listen-client-urls={{ $scheme }}://0.0.0.0:2379
             - --listen-peer-urls={{ $scheme }}://0.0.0.0:2380

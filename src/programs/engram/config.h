@@ -145,7 +145,8 @@ struct Config {
   std::string autopilot_credentials_file;
   std::string cluster_record;
   std::string statefulset;
-  std::string root_password_file;  // only with a StatefulSet, like the next three
+  std::string pod_uid;  // only with a StatefulSet, like the next four
+  std::string root_password_file;
   bool backups = false;
   std::string restore = "latest";
   std::string undo_until;

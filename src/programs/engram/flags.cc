@@ -449,6 +449,9 @@ std::vector<Flag> MakeFlags() {
        "no new cluster after losing its data."},
       {"engram-statefulset", FlagType::kString, String(M(statefulset)), "", kUnsafe,
        "The StatefulSet of this pod, which then founds, joins and leaves its cluster by itself."},
+      {"engram-pod-uid", FlagType::kString, String(M(pod_uid)), "", kUnsafe,
+       "In a StatefulSet: the pod's UID. Only a pod that has served may lead without the API "
+       "server."},
       {"engram-root-password-file", FlagType::kString, String(M(root_password_file)), "", kUnsafe,
        "In a StatefulSet: file with root's password. Auth is on before a client is served."},
       {"engram-backups", FlagType::kBool, Bool(M(backups)), "", kUnsafe,

@@ -25,8 +25,8 @@ absl::StatusOr<pods::Names> PodNamesOf(const Config& config) {
 absl::Status ValidatePodFlags(const Config& config) {
   constexpr auto kInvalid = absl::StatusCode::kInvalidArgument;
   if (config.statefulset.empty()) {
-    for (const char* flag :
-         {"engram-root-password-file", "engram-backups", "engram-restore", "engram-undo-until"}) {
+    for (const char* flag : {"engram-pod-uid", "engram-root-password-file", "engram-backups",
+                             "engram-restore", "engram-undo-until"}) {
       if (config.IsGiven(flag))
         return base::MakeStatus(kInvalid, "--{} needs --engram-statefulset", flag);
     }
@@ -53,7 +53,9 @@ absl::Status ValidatePodFlags(const Config& config) {
                             "--engram-undo-until {} must be a time such as 2027-01-08T15:00:00Z",
                             base::GoQuote(config.undo_until));
   }
-  return PodNamesOf(config).status();
+  RETURN_IF_ERROR(PodNamesOf(config).status());
+  if (!config.pod_uid.empty()) return absl::OkStatus();
+  return absl::InvalidArgumentError("--engram-statefulset needs --engram-pod-uid");
 }
 
 absl::StatusOr<std::unique_ptr<InPod>> InPod::Create(const Config& config,
@@ -65,6 +67,7 @@ absl::StatusOr<std::unique_ptr<InPod>> InPod::Create(const Config& config,
     return base::Annotate(api.status(), "--engram-statefulset needs a pod with a service account");
   pods::PodOptions options{
       .names = api->names(),
+      .uid = config.pod_uid,
       .restore = config.restore,
       .undo_until = base::ParseRfc3339(config.undo_until).value_or(base::Duration())};
   if (config.bcrypt_cost >= auth::kBcryptCostMin && config.bcrypt_cost <= auth::kBcryptCostMax)

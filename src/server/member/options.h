@@ -2,6 +2,7 @@
 // own.
 #pragma once
 
+#include <atomic>
 #include <cstdint>
 #include <functional>
 #include <map>
@@ -95,6 +96,8 @@ struct MemberOptions {
   std::string version = "3.7.3";  // the etcd version this member stands for
 
   mvcc::UsageMeter* usage_meter = nullptr;  // if given, the store keeps it up to date
+  // If given, the member begins no election while that is false. It is read at each tick.
+  const std::atomic<bool>* may_campaign = nullptr;
 
   base::Files* files = nullptr;
   base::Clock* clock = nullptr;

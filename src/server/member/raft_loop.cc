@@ -251,6 +251,7 @@ void RaftLoop::AssessFitness(base::Duration now) {
     delay_ticks += static_cast<int>(wait / options.tick);
   }
   node_->SetCampaignDelay(delay_ticks);
+  node_->AllowCampaigns(options.may_campaign == nullptr || *options.may_campaign);
 }
 
 // A lone voter need not wait for an election timeout: nobody else can have won meanwhile.

@@ -204,7 +204,8 @@ void Machine::BecomeLeader() {
 
 bool Machine::Promotable() const {
   const auto self = group_.progress.find(id());
-  return self != group_.progress.end() && !self->second.is_learner && !log_.unstable().snapshot();
+  return may_campaign && self != group_.progress.end() && !self->second.is_learner &&
+         !log_.unstable().snapshot();
 }
 
 bool Machine::HasConfChangeIn(Index after, Index last) const {

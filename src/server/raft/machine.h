@@ -68,6 +68,8 @@ class Machine {
   bool conf_change_queued = false;
   // See RawNode::SetCampaignDelay.
   int campaign_delay_ticks = 0;
+  // See RawNode::AllowCampaigns.
+  bool may_campaign = true;
   bool HasPendingConfChange() const;
   uint64_t uncommitted_bytes() const;
 

@@ -55,6 +55,8 @@ void RawNode::Campaign() { CHECK(machine_->Step({.type = MessageType::kHup}).ok(
 
 void RawNode::SetCampaignDelay(int ticks) { machine_->campaign_delay_ticks = ticks; }
 
+void RawNode::AllowCampaigns(bool allowed) { machine_->may_campaign = allowed; }
+
 void RawNode::SetApplyAhead(bool ahead) {
   CHECK(async_);
   machine_->log().set_apply_ahead(ahead);

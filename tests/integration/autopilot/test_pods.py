@@ -58,10 +58,11 @@ class Pod(Server):
     def __init__(self, folder, ordinal, env):
         super().__init__(folder / f"kv-{ordinal}", args=[f"--engram-root-password-file={folder}/password", "--bcrypt-cost=4"], env=env)
         self.name, self.address = f"kv-{ordinal}", f"127.0.1.{ordinal + 1}"
+        self.uid = 0
 
     def command(self):
-        return [self.program, "--engram-statefulset=kv", f"--name={self.name}", f"--data-dir={self.data_dir}", f"--listen-client-urls=http://{self.endpoint}",
-                f"--advertise-client-urls=http://{self.endpoint}", f"--listen-peer-urls=http://{self.address}:2380",
+        return [self.program, "--engram-statefulset=kv", f"--name={self.name}", f"--engram-pod-uid={self.uid}", f"--data-dir={self.data_dir}",
+                f"--listen-client-urls=http://{self.endpoint}", f"--advertise-client-urls=http://{self.endpoint}", f"--listen-peer-urls=http://{self.address}:2380",
                 f"--initial-advertise-peer-urls=http://{self.name}.test:2380", *self.args]
 
     def as_root(self, path, request):
@@ -79,6 +80,7 @@ class Pod(Server):
     def lose_volume(self):
         self.kill()
         shutil.rmtree(self.data_dir)
+        self.uid += 1
 
     def await_text(self, text):
         wait_for(f"{self.name} to say {text!r}", lambda: self.says(text), seconds=120)
@@ -158,6 +160,10 @@ def needs_the_api_server_only_without_data(resolver):
         pod.as_root("kv/put", {"key": b64("key")})
         api.is_down = True
         assert pod.restart().has_the_key()
+        pod.uid += 1
+        pod.kill()
+        pod.start(wait=False).await_text("it is down")
+        assert not pod.says(SERVES)
 
         api.is_down = False
         pod.lose_volume()
@@ -168,7 +174,7 @@ def needs_the_api_server_only_without_data(resolver):
         assert not pod.has_the_key()
 
 
-def test_only_a_pod_without_data_waits_for_the_api_server_and_a_person():
+def test_only_a_new_pod_waits_for_the_api_server_and_only_an_empty_one_for_a_person():
     private_dns.run(needs_the_api_server_only_without_data)
 
 
@@ -185,7 +191,7 @@ def puts_an_old_volume_back(resolver):
         old.rename(first.data_dir)
         api.is_down = True
         wait_for("a leader", lambda: second.http("GET", "/health")[0] == 200)
-        first.start(wait=False).await_text("runs another cluster")
+        first.start(wait=False).await_text("it is down")
         assert not first.says(SERVES)
         api.is_down = False
         first.await_text(SERVES)
@@ -211,7 +217,7 @@ def puts_a_copy_back(resolver):
         first.lose_volume()
         Path(copy).rename(first.data_dir)
         api.replicas = 1
-        first.start(wait=False).await_text("an old copy, from before kv-2 joined")
+        first.start(wait=False).await_text("kv-2 is a member, but beyond the replicas")
         assert not first.says(SERVES)
         api.replicas = 3
         serve(*pods[1:])
@@ -225,9 +231,8 @@ def test_a_copy_from_before_the_others_joined_is_not_served_while_they_are_away(
 
 def write_and_await_record(api, pod, path="kv/put", request=None):
     pod.as_root(path, request or {"key": b64("key")})
-    status = pod.as_root("auth/status", {})
-    changes = int(status["header"]["revision"]) + int(status["authRevision"])
-    wait_for("the record's position", lambda: int(api.record["data"]["position"].split()[1]) >= changes)
+    index = int(pod.as_root("maintenance/status", {})["raftAppliedIndex"])
+    wait_for("the record's position", lambda: int(api.record["data"]["position"]) >= index)
 
 
 def puts_a_copy_with_the_same_members_back(resolver, change):
@@ -240,13 +245,12 @@ def puts_a_copy_with_the_same_members_back(resolver, change):
 
         pod.lose_volume()
         Path(copy).rename(pod.data_dir)
-        pod.start(wait=False).await_text("lacks later changes")
-        assert not pod.says(SERVES)
-        pod.kill()
         api.is_down = True
         pod.start(wait=False).await_text("it is down")
-        assert not pod.says(SERVES)
-        api.record, api.is_down = None, False
+        api.is_down = False
+        pod.await_text("old copies")
+        assert not pod.says(SERVES) and not pod.says("became leader")
+        api.record = None
         pod.await_text(SERVES)
         assert not pod.has_the_key()
 
@@ -272,20 +276,15 @@ def puts_two_of_three_copies_back(resolver):
             Path(f"{pod.data_dir}.copy").rename(pod.data_dir)
             pod.start(wait=False)
         for pod in older:
-            pod.await_text("is behind the record")
+            pod.await_text("kv-2 does not respond")
+        assert not any(pod.says("became leader") for pod in older)
         newest.start(wait=False)
-
-        def serves():
-            if newest.says("engram/survivor=kv-2"):
-                api.record["metadata"]["annotations"] = {"engram/survivor": "kv-2"}
-            return newest.says(SERVES)
-        wait_for("the newest to serve", serves, seconds=120)
         for pod in pods:
             pod.await_text(SERVES)
             assert pod.has_the_key()
 
 
-def test_a_majority_of_old_copies_does_not_destroy_the_newest_volume():
+def test_a_majority_of_old_copies_elects_the_newest_volume():
     private_dns.run(puts_two_of_three_copies_back)
 
 
@@ -320,7 +319,8 @@ def test_a_survivor_that_lacks_writes_needs_more_than_the_routine_step():
     ("--engram-statefulset=kv --engram-autopilot=false", "needs autopilot"),
     ("--engram-statefulset=kv --engram-restore=yesterday", "with --engram-backups, also a time"),
     ("--engram-statefulset=kv --engram-undo-until=now", "must be a time such as"),
-    ("--engram-statefulset=kv --name=kv-0 --initial-advertise-peer-urls=http://kv-0.test:2380", "needs a pod with a service account")])
+    ("--engram-statefulset=kv --name=kv-0 --initial-advertise-peer-urls=http://kv-0.test:2380", "needs --engram-pod-uid"),
+    ("--engram-statefulset=kv --name=kv-0 --engram-pod-uid=1 --initial-advertise-peer-urls=http://kv-0.test:2380", "needs a pod with a service account")])
 def test_wrong_flags_change_nothing(tmp_path, flags, reason):
     done = subprocess.run([ENGRAM, *flags.split()], cwd=tmp_path, env={}, capture_output=True, text=True, timeout=60)
     assert done.returncode == 1 and reason in done.stderr.splitlines()[-1]

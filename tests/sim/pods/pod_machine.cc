@@ -16,8 +16,10 @@ namespace sim {
 struct PodMachine::Container {
   Container(Cluster& cluster, Outside& outside, PodMachine& machine)
       : release(cluster, outside, machine),
-        pod({.names = PodNames(machine.ordinal()), .bcrypt_cost = auth::kBcryptCostMin}, release,
-            machine.clock()),
+        pod({.names = PodNames(machine.ordinal()),
+             .uid = std::to_string(machine.uid_),
+             .bcrypt_cost = auth::kBcryptCostMin},
+            release, machine.clock()),
         others(cluster, machine, main) {}
 
   SimRelease release;
@@ -45,6 +47,7 @@ PodMachine::PodMachine(Cluster& cluster, Outside& outside, PodChecker& checker, 
 
 void PodMachine::Create(Duration pending) {
   exists_ = true;
+  ++uid_;
   revision_ = outside_.revision;
   has_password_ = outside_.has_password;
   container_at_ = world_.now() + pending;
@@ -162,6 +165,36 @@ void PodMachine::DieSoon() {
 void PodMachine::LoseVolume() {
   DeleteWithClaim();
   Kill(/*power_cut=*/true);
+}
+
+PodMachine::Volume PodMachine::CopyVolume() {
+  Volume volume;
+  for (const std::string& path : disk().AllPaths()) {
+    if (!path.starts_with(kDataDir)) continue;
+    const auto file = disk().SparseContents(path);
+    volume[path] = file.ok() ? std::optional(*file) : std::nullopt;
+  }
+  return volume;
+}
+
+void PodMachine::PutBack(const Volume& volume) {
+  world_.Trace("{}: a copy of its volume is put back", name());
+  const auto write = [&]() -> absl::Status {
+    RETURN_IF_ERROR(base::RemoveTree(disk(), kDataDir));
+    for (const auto& [path, contents] : volume) {
+      RETURN_IF_ERROR(
+          base::MakeDirectories(disk(), contents.has_value() ? base::DirName(path) : path, 0700));
+      if (!contents.has_value()) continue;
+      ASSIGN_OR_RETURN(const auto file, disk().Open(path, {.write = true, .create = true}));
+      for (const auto& [offset, page] : contents->second)
+        RETURN_IF_ERROR(file->WriteAt(offset, page));
+      RETURN_IF_ERROR(file->Truncate(contents->first));
+    }
+    return absl::OkStatus();
+  };
+  if (const absl::Status written = write(); !written.ok())
+    world_.Fail("{} cannot be put back: {}", name(), base::Message(written));
+  disk().CrashAll(/*keep=*/true);
 }
 
 void PodMachine::EndFaults() {

@@ -2,6 +2,7 @@
 // after the other. A container drives pods::Pod and its member as src/programs/engram does.
 #pragma once
 
+#include <map>
 #include <memory>
 #include <optional>
 #include <string>
@@ -50,6 +51,10 @@ class PodMachine final : public Machine, private base::LogOutput {
   // With its node.
   void LoseVolume();
   void EndFaults();
+  // While the pod does not exist. A path without contents is a directory.
+  using Volume = std::map<std::string, std::optional<test_support::MemoryFiles::Sparse>>;
+  Volume CopyVolume();
+  void PutBack(const Volume& volume);
   Duration cut_from_api_until{};
   Duration name_is_stale_until{};
 
@@ -80,6 +85,7 @@ class PodMachine final : public Machine, private base::LogOutput {
   Outside& outside_;
   PodChecker& checker_;
   bool exists_ = false;
+  int uid_ = 0;
   int revision_ = 0;
   bool has_password_ = false;
   bool loses_claim_ = false;

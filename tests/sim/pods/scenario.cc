@@ -1,6 +1,7 @@
 #include "sim/pods/scenario.h"
 
 #include <algorithm>
+#include <array>
 #include <functional>
 #include <memory>
 #include <string>
@@ -49,6 +50,7 @@ class PodScenario {
     }
     RestartAll();
     Settle(/*with_person=*/false);
+    if (!world_.failed()) PutBackOldCopies();
     if (!world_.failed()) CutOffFromLeader(/*joins=*/world_.OneIn(2));
   }
 
@@ -195,6 +197,31 @@ class PodScenario {
       default:
         FollowAdvice();
     }
+  }
+
+  // The checker still expects every write. Old copies must elect a newer volume, or serve nothing.
+  void PutBackOldCopies() {
+    const auto stop_and_copy = [this] {
+      Scale(0);
+      Settle(/*with_person=*/false);
+      return std::array{Pod(0).CopyVolume(), Pod(1).CopyVolume(), Pod(2).CopyVolume()};
+    };
+    const auto older = stop_and_copy();
+    Scale(3);
+    Settle(/*with_person=*/false);
+    world_.RunFor(seconds(15));  // until the record has those writes
+    const auto newer = stop_and_copy();
+
+    world_.Note(Count::kOldCopies);
+    for (size_t i = 0; i < older.size(); ++i) outside_.pods[i]->PutBack(older[i]);
+    if (world_.OneIn(2)) outside_.api_down_until = DrawEnd();
+    Scale(2 + static_cast<int>(world_.Below(2)));
+    world_.RunFor(seconds(25));
+    stop_and_copy();
+    const size_t lucky = world_.Below(newer.size());
+    outside_.pods[lucky]->PutBack(newer[lucky]);
+    Scale(3);
+    Settle(/*with_person=*/false);
   }
 
   // A voter of three, or the fourth pod as it joins. It sees that the others have a quorum, and

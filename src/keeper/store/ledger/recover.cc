@@ -128,9 +128,10 @@ class Recovery {
   }
 
   void ReportLostIndex(const std::string& roll_up) {
+    const bool all_read = std::ranges::all_of(stores_, &absl::Status::ok, &ListedStore::failure);
     known_.findings.push_back(
-        {.what =
-             IndexName(roll_up) + ": it is needed and intact in no store: `repair` rebuilds it"});
+        {.what = fmt::format("{}: it is needed and intact in no store{}", IndexName(roll_up),
+                             all_read ? ": `repair` rebuilds it" : " that could be read")});
   }
 
   // A record after the checkpoint may speak of a segment that it has in a block. So may a manifest

@@ -4,7 +4,6 @@
 #include <set>
 #include <utility>
 
-#include "auth/policy.h"
 #include "base/bytes.h"
 #include "base/log.h"
 #include "base/status.h"
@@ -21,17 +20,10 @@ constexpr base::Duration kBusyLookInterval = std::chrono::milliseconds(500);
 // Between two writes of the record's position. The keeper's default RPO is the same.
 constexpr base::Duration kPositionInterval = std::chrono::seconds(10);
 constexpr base::Duration kLeftOutTimeMax = std::chrono::seconds(15);
-constexpr char kLacksChanges[] = "its data is an old copy, which is behind the record";
 
-// It exists once the record has had this member, which may then start without the API server.
+// It exists once the record has had this member, and names the last pod in which that was admitted.
 std::string AdmissionPath(const member::MemberOptions& options) {
   return base::JoinPath(member::PathsOf(options).member_dir, "in-record");
-}
-
-Position AppliedBy(member::Member& member) {
-  return {.index = member.applied_index(),
-          .changes = member.store().current_revision() +
-                     static_cast<int64_t>(member.auth().policy()->revision)};
 }
 
 }  // namespace
@@ -40,7 +32,6 @@ MemberFacts Pod::FactsOf(member::Member& member) const {
   MemberFacts facts{.leader = member.leader(),
                     .view = member.membership(),
                     .restore = options_.restore,
-                    .applied = AppliedBy(member),
                     .revision = member.store().current_revision()};
   facts.own = {.holding = Holding::kMember,
                .cluster_id = member.cluster_id(),
@@ -51,7 +42,9 @@ MemberFacts Pod::FactsOf(member::Member& member) const {
   const cluster::Member* const own = facts.view->Find(member.id());
   const bool is_listed_voter = own != nullptr && !own->is_learner;
   facts.votes = is_listed_voter && !member.is_learner();
-  facts.was_recorded = base::Exists(*member.options().files, AdmissionPath(member.options()));
+  const base::MutexLock lock(mutex_);
+  facts.was_recorded = admitted_in_.has_value();
+  facts.has_served_in_this_pod = admitted_in_ == options_.uid;
   facts.own.has_joined = is_listed_voter || facts.was_recorded;
   return facts;
 }
@@ -62,9 +55,17 @@ Pod::Pod(PodOptions options, Release& release, const base::Clock& clock)
 PodState Pod::state() const {
   const base::MutexLock lock(mutex_);
   PodState state = state_;
-  state.is_stopping = is_stopping_ || is_old_copy_;
-  state.has_quorum &= !has_let_go_ && !is_old_copy_;
+  state.is_stopping = is_stopping_;
+  state.has_quorum &= !has_let_go_;
   return state;
+}
+
+absl::Status Pod::ReadAdmission(const member::MemberOptions& options) {
+  const absl::StatusOr<std::string> uid = base::ReadFile(*options.files, AdmissionPath(options));
+  if (!uid.ok() && !absl::IsNotFound(uid.status())) return uid.status();
+  const base::MutexLock lock(mutex_);
+  admitted_in_ = uid.ok() ? std::optional(*uid) : std::nullopt;
+  return absl::OkStatus();
 }
 
 void Pod::Publish(const PodState& state) {
@@ -76,7 +77,6 @@ void Pod::OnClosed() {
   Publish({.holding = Holding::kFiles});
   watch_log_.OnProgress();
   left_out_since_.reset();
-  is_admitted_ = is_old_copy_ = false;
 }
 
 bool Pod::MayStop() const {
@@ -106,18 +106,12 @@ void Pod::AskPeers(const cluster::Membership::View& view, Surroundings* around) 
   around->peers = release_.Ask(ordinals);
 }
 
-absl::Status Pod::UpdateRecord(member::Member& member, MemberFacts facts, bool has_gone_on_alone) {
+absl::Status Pod::UpdateRecord(member::Member& member, MemberFacts facts) {
   RETURN_IF_ERROR(base::Annotate(facts.around.record.status(),
                                  fmt::format("the ConfigMap {} cannot be read", names().Record())));
   const Record stored = facts.around.record->value_or(Record());
-  Record updated = stored;
-  if (has_gone_on_alone) {
-    // Its log may lack an addition, whose member is then never removed.
-    updated.members.clear();
-    updated.position = {};
-  }
   facts.view = member.membership();  // no older than the record
-  updated = RecordAfter(std::move(updated), names(), facts);
+  const Record updated = RecordAfter(stored, names(), facts);
   if (updated == stored) return absl::OkStatus();
   return base::Annotate(release_.WriteRecord(updated),
                         fmt::format("the ConfigMap {} cannot be written", names().Record()));
@@ -130,55 +124,17 @@ absl::Status Pod::Retire(const RunDecision& decision, uint64_t cluster_id) {
 
 // Nobody tells such a member of its removal, so its next start asks.
 absl::Status Pod::CheckNotLeftOut(const MemberFacts& facts) {
-  // It began to serve while it could not read the record.
-  std::optional<std::string> old_data;
-  if (is_admitted_ && facts.leader == facts.own.member_id) {
-    old_data = MissedChanges(names(), facts) != 0 ? kLacksChanges : SignOfOldData(names(), facts);
-  }
-  if (!old_data.has_value() && !SeemsLeftOut(facts)) {
+  if (!SeemsLeftOut(facts)) {
     left_out_since_.reset();
     return absl::OkStatus();
   }
   if (!left_out_since_.has_value()) left_out_since_ = clock_.Monotonic();
   if (clock_.Monotonic() - *left_out_since_ < kLeftOutTimeMax) return absl::OkStatus();
   may_be_member_ = true;
-  return member::WithFault(member::Fault::kRemoved,
-                           absl::NotFoundError(old_data.value_or(
-                               "the other pods have a leader, which does not reach this member. It "
-                               "keeps its data if they still list it")));
-}
-
-std::string Pod::MissedPath(const member::MemberOptions& options) {
-  return base::JoinPath(member::PathsOf(options).member_dir, "missed-changes");
-}
-
-absl::Status Pod::CheckReachesRecord(member::Member& member, MemberFacts facts) {
-  if (MissedChanges(names(), facts) == 0) return absl::OkStatus();
-  RETURN_IF_ERROR(base::Annotate(
-      AwaitCall(release_, [&](member::StatusCallback done) { member.Read(std::move(done)); }),
-      "it has not caught up with the record"));
-  facts.applied = AppliedBy(member);
-  const int64_t missed = MissedChanges(names(), facts);
-  if (missed == 0) return absl::OkStatus();
-  RETURN_IF_ERROR(base::WriteFileAtomically(*member.options().files, MissedPath(member.options()),
-                                            std::to_string(missed), 0600));
-  RETURN_IF_ERROR(AwaitOtherCopies(std::move(facts)));
-  return member::WithFault(member::Fault::kRemoved, absl::NotFoundError(kLacksChanges));
-}
-
-// The rest of its quorum is as old, and needs this member for the read that shows it.
-absl::Status Pod::AwaitOtherCopies(MemberFacts facts) {
-  is_old_copy_ = true;
-  const auto is_unaware = [](const auto& peer) {
-    return peer.second.ok() && peer.second->holding == Holding::kMember &&
-           !peer.second->is_stopping;
-  };
-  for (const base::Duration end = clock_.Monotonic() + kLeftOutTimeMax; clock_.Monotonic() < end;) {
-    AskPeers(*facts.view, &facts.around);
-    if (std::ranges::none_of(facts.around.peers, is_unaware)) break;
-    RETURN_IF_ERROR(release_.Pause(kWatchInterval));
-  }
-  return absl::OkStatus();
+  return member::WithFault(
+      member::Fault::kRemoved,
+      absl::NotFoundError("the other pods have a leader, which does not reach this member. It "
+                          "keeps its data if they still list it"));
 }
 
 absl::Status Pod::TryToAdmit(member::Member& member) {
@@ -187,13 +143,10 @@ absl::Status Pod::TryToAdmit(member::Member& member) {
   if (facts.around.RecordNamesAnother(member.cluster_id()))
     return Retire(DecideRun(names(), facts), member.cluster_id());
   if (has_gone_on_alone_) {
-    RETURN_IF_ERROR(UpdateRecord(member, facts, /*has_gone_on_alone=*/true));
-    has_gone_on_alone_ = false;
+    facts.has_gone_on_alone = true;
+    RETURN_IF_ERROR(UpdateRecord(member, facts));
+    facts.has_gone_on_alone = has_gone_on_alone_ = false;
     facts.around.record = release_.ReadRecord();
-  }
-  if (!facts.around.record.ok()) {
-    facts.around.replicas = kPodsMax;  // any of them may run
-    AskPeers(*facts.view, &facts.around);
   }
   if (const cluster::Member* const own = facts.view->Find(member.id());
       facts.view->members.size() == 1 && own != nullptr &&
@@ -204,13 +157,13 @@ absl::Status Pod::TryToAdmit(member::Member& member) {
   }
   facts.view = member.membership();  // no older than the record
   if (const auto reason = ReasonNotToServe(names(), facts)) return absl::UnavailableError(*reason);
-  RETURN_IF_ERROR(CheckReachesRecord(member, facts));
   RETURN_IF_ERROR(
       base::Annotate(EnsureAuth(member, release_, options_.bcrypt_cost), "auth is not on yet"));
-  if (facts.was_recorded) return absl::OkStatus();
-  RETURN_IF_ERROR(UpdateRecord(member, facts));
-  return base::WriteFileAtomically(*member.options().files, AdmissionPath(member.options()), "",
-                                   0600);
+  if (facts.has_served_in_this_pod) return absl::OkStatus();
+  if (!facts.was_recorded) RETURN_IF_ERROR(UpdateRecord(member, facts));
+  RETURN_IF_ERROR(base::WriteFileAtomically(*member.options().files,
+                                            AdmissionPath(member.options()), options_.uid, 0600));
+  return ReadAdmission(member.options());
 }
 
 absl::Status Pod::Admit(member::Member& member, absl::FunctionRef<absl::Status()> loss) {
@@ -218,7 +171,6 @@ absl::Status Pod::Admit(member::Member& member, absl::FunctionRef<absl::Status()
   while (true) {
     RETURN_IF_ERROR(loss());
     absl::Status admitted = TryToAdmit(member);
-    is_admitted_ = admitted.ok();
     if (admitted.ok() || member::FaultOf(admitted).has_value()) return admitted;
     log.Say(base::Message(admitted));
     RETURN_IF_ERROR(release_.Pause(kBusyLookInterval));
@@ -228,6 +180,7 @@ absl::Status Pod::Admit(member::Member& member, absl::FunctionRef<absl::Status()
 absl::Status Pod::Watch(member::Member& member) {
   MemberFacts facts = FactsOf(member);
   Publish(facts.own);
+  if (member.ready()) may_campaign_ = true;  // it has caught up with a leader that was allowed to
   // It has applied that before this start, and no peer may be left to tell it.
   if (!member.ready() && facts.view->removed.contains(member.id())) {
     return member::WithFault(member::Fault::kRemoved,
@@ -243,7 +196,9 @@ absl::Status Pod::Watch(member::Member& member) {
   const bool has_news = is_stopping && !std::exchange(has_looked_while_stopping_, true);
   if (has_let_go_ || (clock_.Monotonic() < next_look_ && !has_news)) return absl::OkStatus();
 
-  Surroundings around = ReadRelease();
+  facts.around = ReadRelease();
+  if (facts.leader == 0 && MayCampaign(names(), facts)) may_campaign_ = true;
+  Surroundings around = std::move(facts.around);
   const bool shrinks = std::ranges::any_of(
       facts.view->members, [&](const auto& one) { return IsBeyond(names(), one.second, around); });
   if (!leads || shrinks || is_stopping) AskPeers(*facts.view, &around);
@@ -257,8 +212,10 @@ absl::Status Pod::Watch(member::Member& member) {
   facts.own.is_stopping = is_stopping;
   facts.around = std::move(around);
   facts.leader = LivingLeader(facts);
-  facts.records_position = is_admitted_ && (has_news || clock_.Monotonic() >= next_position_);
-  if (facts.records_position) next_position_ = clock_.Monotonic() + kPositionInterval;
+  if (leads && (has_news || clock_.Monotonic() >= next_position_)) {
+    facts.position = member.status().last_write_index;
+    next_position_ = clock_.Monotonic() + kPositionInterval;
+  }
 
   absl::Status taken = Take(DecideRun(names(), facts), member, facts);
   if (member::FaultOf(taken).has_value()) return taken;

@@ -25,6 +25,7 @@ inline constexpr base::Duration kStayTimeMax = std::chrono::seconds(50);
 
 struct PodOptions {
   Names names;
+  std::string uid;  // Kubernetes' id of the pod, which outlasts its containers
   std::string restore = kRestoreLatest;
   base::Duration undo_until{};
   int bcrypt_cost = 10;
@@ -62,17 +63,13 @@ class Pod {
  private:
   class Starter;
 
+  absl::Status ReadAdmission(const member::MemberOptions& options);
   void Publish(const PodState& state);
   // Without its peers.
   Surroundings ReadRelease();
   void AskPeers(const cluster::Membership::View& view, Surroundings* around);
   MemberFacts FactsOf(member::Member& member) const;
-  absl::Status UpdateRecord(member::Member& member, MemberFacts facts,
-                            bool has_gone_on_alone = false);
-  absl::Status CheckReachesRecord(member::Member& member, MemberFacts facts);
-  absl::Status AwaitOtherCopies(MemberFacts facts);
-  // Of the file that has the record's changes, if the data has been found to lack some.
-  static std::string MissedPath(const member::MemberOptions& options);
+  absl::Status UpdateRecord(member::Member& member, MemberFacts facts);
   absl::Status TryToAdmit(member::Member& member);
   absl::Status Take(const RunDecision& decision, member::Member& member, const MemberFacts& facts);
   absl::Status CheckNotLeftOut(const MemberFacts& facts);
@@ -88,14 +85,14 @@ class Pod {
   bool has_gone_on_alone_ = false;  // and the record does not know yet; the starting thread
   bool has_looked_while_stopping_ = false;
   std::atomic<bool> is_stopping_{false};
-  std::atomic<bool> is_admitted_{false};
-  std::atomic<bool> is_old_copy_{false};  // and about to close
+  std::atomic<bool> may_campaign_{false};
   std::atomic<bool> has_let_go_{false};
   std::atomic<bool> goes_on_alone_{false};    // at the next start
   std::atomic<uint64_t> retired_cluster_{0};  // of its files, while the record names another
   std::atomic<bool> may_be_member_{false};    // although it has ended as removed
   mutable base::Mutex mutex_;
   PodState state_ ABSL_GUARDED_BY(mutex_);
+  std::optional<std::string> admitted_in_ ABSL_GUARDED_BY(mutex_);  // see ReadAdmission
 };
 
 }  // namespace pods

@@ -4,7 +4,6 @@
 #include <set>
 #include <utility>
 
-#include "absl/strings/numbers.h"
 #include "base/bytes.h"
 #include "base/ids.h"
 #include "base/log.h"
@@ -38,9 +37,7 @@ class Pod::Starter {
     options_.join_existing = true;  // no start founds a cluster, unless Found says so
     RETURN_IF_ERROR(base::RemoveTree(files_, staging_));
     while (true) {
-      ASSIGN_OR_RETURN(const int64_t missed_changes, ReadMissedChanges());
       StartFacts facts = Observe();
-      facts.missed_changes = missed_changes;
       StartDecision decision = DecideStart(names_, facts);
       if (decision.step == StartStep::kFindBackups) {
         // That takes long, so the rest is read again.
@@ -65,15 +62,17 @@ class Pod::Starter {
   static constexpr base::Duration kLongestPause = std::chrono::seconds(1);
   static constexpr base::Duration kLongestKeeperPause = std::chrono::seconds(15);
 
-  StartKind Opening(StartKind kind) {
+  absl::StatusOr<StartKind> Opening(StartKind kind) {
+    RETURN_IF_ERROR(pod_.ReadAdmission(options_));
+    pod_.may_campaign_ = options_.force_new_cluster || kind == StartKind::kFirstStart;
+    options_.may_campaign = &pod_.may_campaign_;
     pod_.Publish({.holding = Holding::kFiles});
     return kind;
   }
 
   bool MayRepair() const {
     const auto journal = replace::ReadJournal(files_, options_.data_dir);
-    return found_.has_value() && !base::Exists(files_, MissedPath(options_)) && journal.ok() &&
-           journal->pending() == nullptr;
+    return found_.has_value() && journal.ok() && journal->pending() == nullptr;
   }
 
   // Whether a quorum of its cluster says so, after a linearizable read.
@@ -89,23 +88,6 @@ class Pod::Starter {
       }
     }
     return false;
-  }
-
-  // 0 unless its data is known to be an old copy. Forgets that once a person has accepted the copy.
-  absl::StatusOr<int64_t> ReadMissedChanges() {
-    const std::string path = MissedPath(options_);
-    if (!base::Exists(files_, path)) return 0;
-    ASSIGN_OR_RETURN(const std::string text, base::ReadFile(files_, path));
-    // If the file is damaged, the member's admission finds that out again.
-    int64_t missed = 0;
-    if (absl::SimpleAtoi(text, &missed) && missed > 0 &&
-        StaysAnOldCopy(missed, pod_.ReadRelease())) {
-      found_ = replace::Cause::kRemoved;
-      return missed;
-    }
-    found_.reset();
-    RETURN_IF_ERROR(files_.Remove(path));
-    return 0;
   }
 
   StartFacts Observe() {

@@ -18,10 +18,6 @@ std::string MembersText(const std::map<uint64_t, int>& members) {
   return text;
 }
 
-std::string PositionText(const Position& position) {
-  return fmt::format("{} {}", position.index, position.changes);
-}
-
 }  // namespace
 
 Record Updated(Record record, const Names& names, uint64_t cluster_id,
@@ -47,7 +43,7 @@ std::string EncodeRecord(const Names& names, const Record& record) {
                  {"restored", record.restored},
                  {"served", record.served ? "true" : "false"},
                  {"members", MembersText(record.members)},
-                 {"position", PositionText(record.position)}}}};
+                 {"position", std::to_string(record.position)}}}};
   if (!record.version.empty()) {
     json["metadata"]["resourceVersion"] = record.version;
     json["metadata"]["annotations"][kSurvivorAnnotation] =
@@ -70,10 +66,10 @@ absl::StatusOr<Record> DecodeRecord(std::string_view config_map) {
   while (words >> std::dec >> ordinal >> std::hex >> id && ordinal >= 0 && ordinal < kPodsMax)
     record.members[id] = ordinal;
   const std::string position = TextAt(json, {"data", "position"});
-  std::istringstream(position) >> record.position.index >> record.position.changes;
+  std::istringstream(position) >> record.position;
   if (!base::ParseHexId(TextAt(json, {"data", "cluster"}), &record.cluster_id) ||
       (served != "true" && served != "false") || MembersText(record.members) != members ||
-      PositionText(record.position) != position || record.version.empty()) {
+      std::to_string(record.position) != position || record.version.empty()) {
     return absl::DataLossError(
         "it is not a record that a pod wrote. Undo the edit; or delete it, but only if the volumes "
         "still have the data");

@@ -15,23 +15,15 @@ namespace pods {
 
 inline constexpr char kSurvivorAnnotation[] = "engram/survivor";
 
-// What a leader had applied.
-struct Position {
-  uint64_t index = 0;
-  int64_t changes =
-      0;  // the revision plus the auth revision: only clients raise it, unlike `index`
-  friend bool operator==(const Position&, const Position&) = default;
-};
-
 struct Record {
   uint64_t cluster_id = 0;
   std::string restored;  // the --engram-restore that it came from, or a file that it ran with
   bool served = false;   // set before its first client
   // Ordinals by member id. A member is here before it votes, and until it is known to be removed.
   std::map<uint64_t, int> members;
-  std::string survivor;  // the pod that a person has chosen to go on alone, or empty
-  std::string version;   // Kubernetes' resourceVersion; empty until it is stored
-  Position position;     // a lower bound of what the cluster has acknowledged
+  std::string survivor;   // the pod that a person has chosen to go on alone, or empty
+  std::string version;    // Kubernetes' resourceVersion; empty until it is stored
+  uint64_t position = 0;  // the raft index of a write that a leader has applied
   friend bool operator==(const Record&, const Record&) = default;
 
   // Whether nothing is lost if pod 0 founds again.

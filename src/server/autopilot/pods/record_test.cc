@@ -11,11 +11,11 @@ namespace {
 constexpr std::string_view kStored =
     R"({"kind":"ConfigMap","metadata":{"name":"kv-record","resourceVersion":"7",)"
     R"("annotations":{"engram/survivor":"kv-1"}},"data":{"cluster":"c1",)"
-    R"("members":"1 a\n10 ffffffffffffffff\n","position":"12 9","restored":"latest",)"
+    R"("members":"1 a\n10 ffffffffffffffff\n","position":"12","restored":"latest",)"
     R"("served":"true"}})";
 
 TEST(PodRecord, ReadsWhatWasStored) {
-  const Record expected{0xc1, "latest", true, {{0xa, 1}, {UINT64_MAX, 10}}, "kv-1", "7", {12, 9}};
+  const Record expected{0xc1, "latest", true, {{0xa, 1}, {UINT64_MAX, 10}}, "kv-1", "7", 12};
   EXPECT_EQ(DecodeRecord(kStored).value_or(Record()), expected);
   EXPECT_EQ(DecodeRecord(EncodeRecord({}, expected)).value_or(Record()), expected);
 }
@@ -23,7 +23,7 @@ TEST(PodRecord, ReadsWhatWasStored) {
 TEST(PodRecord, AnEditedOneIsNeverTakenForNone) {
   for (const auto& [from, to] :
        {std::pair("\"c1\"", "\"\""), std::pair("\"true\"", "true"), std::pair("1 a", "1 z"),
-        std::pair("10 f", "99 f"), std::pair("12 9", "12"), std::pair("\"data\"", "\"other\""),
+        std::pair("10 f", "99 f"), std::pair("12", "-1"), std::pair("\"data\"", "\"other\""),
         std::pair("}}", "")}) {
     std::string text(kStored);
     text.replace(text.find(from), std::string_view(from).size(), to);

@@ -23,9 +23,11 @@ std::string DeleteRecordCommand(const Names& names) {
 }
 
 // Backups may be older than any volume, as after an outage of the bucket.
-std::string WindowsCommand(const Names& names) {
-  return fmt::format("{} exec {} -c keeper -- engram-keeper windows", Kubectl(names),
-                     names.Pod(names.ordinal));
+std::string BackupsAsAChoice(const Names& names, int64_t own_revision) {
+  return fmt::format(
+      "This pod has revision {}. Only if '{} exec {} -c keeper -- engram-keeper windows' shows a "
+      "later one, restore the backups by deleting all claims and pods",
+      own_revision, Kubectl(names), names.Pod(names.ordinal));
 }
 
 // The annotation for a pod that is known to lack writes says so, which a routine step does not.
@@ -50,10 +52,9 @@ std::string LostQuorum(const Names& names, int survivor, bool is_behind, int64_t
   if (survivor != names.ordinal)
     return "a majority of the members has lost its data. See the log of " + names.Pod(survivor);
   return fmt::format(
-      "a majority of the members has lost its data, and this pod lacks some of their writes: it "
-      "has revision {}. Only if '{}' shows a later one, restore the backups by deleting the "
-      "remaining claims and their pods. Otherwise run: {}",
-      own_revision, WindowsCommand(names), command);
+      "a majority of the members has lost its data, and this pod lacks some of their writes. {}. "
+      "Otherwise run: {}",
+      BackupsAsAChoice(names, own_revision), command);
 }
 
 // A silent pod may hold anything.
@@ -217,6 +218,23 @@ std::optional<std::string> Moved(const Names& names, const MemberFacts& facts) {
       fmt::join(own->peer_urls, ","), names.PeerUrl(names.ordinal));
 }
 
+// Requires that every peer has responded.
+std::string WhyNoLeader(const Names& names, const MemberFacts& facts) {
+  const Record* const record = facts.around.known_record();
+  const auto may_lead = [&](const auto& peer) {
+    const PodState& state = *peer.second;
+    return state.holding == Holding::kFiles || state.has_quorum ||
+           (state.holding == Holding::kMember && state.last_index >= record->position);
+  };
+  if (MayCampaign(names, facts)) return "the members have no leader yet";
+  if (record == nullptr) return *Unread(names, facts.around);
+  if (std::ranges::any_of(facts.around.peers, may_lead)) return "a pod with newer data is to lead";
+  return fmt::format(
+      "the volumes are old copies, which lack later writes. Put a newer one back. {}. To run on "
+      "these copies instead, run: {}",
+      BackupsAsAChoice(names, facts.revision), DeleteRecordCommand(names));
+}
+
 RunDecision DecideWithoutLeader(const Names& names, const MemberFacts& facts) {
   if (auto moved = Moved(names, facts)) return WaitToRun(*std::move(moved));
   if (auto silence = Silence(names, facts.around)) return WaitToRun(*std::move(silence));
@@ -240,7 +258,7 @@ RunDecision DecideWithoutLeader(const Names& names, const MemberFacts& facts) {
     }
     if (peer->second->holding != Holding::kFiles) ++gone;
   }
-  if (voters.size() - gone > voters.size() / 2) return WaitToRun("the members have no leader yet");
+  if (voters.size() - gone > voters.size() / 2) return WaitToRun(WhyNoLeader(names, facts));
 
   auto best = Rank(names.ordinal, facts.own);
   bool has_rival = false;
@@ -261,7 +279,7 @@ RunDecision DecideWithoutLeader(const Names& names, const MemberFacts& facts) {
   }
   if (record == nullptr) return {.step = RunStep::kUpdateRecord};  // for the annotation
   const auto [term, index, lowest] = best;
-  const bool is_behind = index < record->position.index;
+  const bool is_behind = index < record->position;
   if (IsNamedSurvivor(names, *record, is_behind) && facts.own.last_term == term &&
       facts.own.last_index == index) {
     return {.step = RunStep::kGoOnAlone};
@@ -271,8 +289,8 @@ RunDecision DecideWithoutLeader(const Names& names, const MemberFacts& facts) {
 
 // What the lost members had is then given up.
 bool HasGoneOnAlone(const Names& names, const Record& record, const MemberFacts& facts) {
-  return IsNamedSurvivor(names, record, /*is_behind=*/false) &&
-         facts.view->Voters() == std::vector{facts.own.member_id};
+  return facts.has_gone_on_alone || (IsNamedSurvivor(names, record, /*is_behind=*/false) &&
+                                     facts.view->Voters() == std::vector{facts.own.member_id});
 }
 
 bool Votes(const Names& names, const MemberFacts& facts, uint64_t id) {
@@ -333,11 +351,6 @@ std::set<std::string> UrlsWithQuorum(const Names& names, const Surroundings& aro
   return urls;
 }
 
-bool StaysAnOldCopy(int64_t missed_changes, const Surroundings& around) {
-  return !around.record.ok() ||
-         around.record->value_or(Record()).position.changes >= missed_changes;
-}
-
 StartDecision DecideStart(const Names& names, const StartFacts& facts) {
   if (facts.own == Holding::kFiles) return {.step = StartStep::kStart};
   if (auto unread = Unread(names, facts.around)) return {.reason = *std::move(unread)};
@@ -345,14 +358,6 @@ StartDecision DecideStart(const Names& names, const StartFacts& facts) {
   if (!UrlsWithQuorum(names, facts.around).empty())
     return {.step = facts.own == Holding::kRemoved ? StartStep::kMoveAside : StartStep::kJoin};
   if (auto silence = Silence(names, facts.around)) return {.reason = *std::move(silence)};
-  if (facts.missed_changes != 0) {
-    return WaitToStart(
-        "its data is an old copy, which lacks later changes. If another pod has newer data, see "
-        "its log. Otherwise put the newer volumes back. Only if '{}' shows backups that are newer "
-        "than this copy, restore them by deleting all claims and pods. To run on this copy, delete "
-        "any newer claim, and run: {}",
-        WindowsCommand(names), DeleteRecordCommand(names));
-  }
   if (auto wait = WaitForHolders(names, facts)) return *std::move(wait);
   if (names.ordinal == 0) return DecideOrigin(names, facts);
   return WaitToStart("no pod has data yet, and {0} goes first. If this lasts, see: {1} logs {0}",
@@ -361,9 +366,10 @@ StartDecision DecideStart(const Names& names, const StartFacts& facts) {
 
 Record RecordAfter(Record record, const Names& names, const MemberFacts& facts) {
   if (IsSnapshotFile(facts.restore)) record.restored = facts.restore;
-  if (HasGoneOnAlone(names, record, facts)) record.position = {};
-  if (facts.records_position && facts.applied.changes > record.position.changes)
-    record.position = facts.applied;
+  if (HasGoneOnAlone(names, record, facts)) record.position = 0;
+  // Its log may lack an addition, whose member would then never be removed.
+  if (facts.has_gone_on_alone) record.members.clear();
+  record.position = std::max(record.position, facts.position);
   return Updated(std::move(record), names, facts.own.cluster_id, *facts.view);
 }
 
@@ -404,10 +410,12 @@ bool SeemsLeftOut(const MemberFacts& facts) {
   return cluster_runs;
 }
 
-int64_t MissedChanges(const Names& names, const MemberFacts& facts) {
+bool MayCampaign(const Names& names, const MemberFacts& facts) {
+  if (!facts.around.record.ok()) return facts.has_served_in_this_pod;
   const Record* const record = facts.around.known_record();
-  if (record == nullptr || HasGoneOnAlone(names, *record, facts)) return 0;
-  return facts.applied.changes < record->position.changes ? record->position.changes : 0;
+  if (record == nullptr) return true;
+  return record->cluster_id == facts.own.cluster_id &&
+         (facts.own.last_index >= record->position || HasGoneOnAlone(names, *record, facts));
 }
 
 std::optional<std::string> SignOfOldData(const Names& names, const MemberFacts& facts) {
@@ -427,13 +435,7 @@ std::optional<std::string> SignOfOldData(const Names& names, const MemberFacts& 
 
 std::optional<std::string> ReasonNotToServe(const Names& names, const MemberFacts& facts) {
   if (auto sign = SignOfOldData(names, facts)) return sign;
-  if (auto moved = Moved(names, facts)) return moved;
-  for (const auto& [ordinal, state] : facts.around.peers) {
-    if (!state.ok() || !state->has_quorum || state->cluster_id == facts.own.cluster_id) continue;
-    return fmt::format("{} runs another cluster, and {}", names.Pod(ordinal),
-                       Unread(names, facts.around).value_or("the record decides"));
-  }
-  return std::nullopt;
+  return Moved(names, facts);
 }
 
 std::optional<std::string> ReasonToStay(const Names& names, const MemberFacts& facts) {

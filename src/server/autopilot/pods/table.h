@@ -48,17 +48,13 @@ struct StartFacts {
   std::optional<absl::StatusOr<Backups>> backups;  // empty until kFindBackups
   // Wall times. A point or a file may undo what was backed up until the first.
   base::Duration undo_until{};
-  base::Duration started{};    // of this wait, so that no time that was in the future comes true
-  int64_t missed_changes = 0;  // why `own` is kRemoved; see StaysAnOldCopy
+  base::Duration started{};  // of this wait, so that no time that was in the future comes true
 };
 enum class StartStep : uint8_t { kStart, kMoveAside, kJoin, kFindBackups, kRestore, kFound, kWait };
 struct StartDecision {
   StartStep step = StartStep::kWait;
   std::string reason;  // to wait, with what a person can do
 };
-// Whether data that has lacked these changes of the record must stay closed. A quorum of old
-// copies would write another history, and overwrite a newer volume with it.
-bool StaysAnOldCopy(int64_t missed_changes, const Surroundings& around);
 StartDecision DecideStart(const Names& names, const StartFacts& facts);
 
 struct MemberFacts {
@@ -68,10 +64,11 @@ struct MemberFacts {
   Surroundings around;
   bool votes = true;
   std::string restore = kRestoreLatest;
-  bool was_recorded = true;  // the record has had this member
-  Position applied;          // read after the record
+  bool was_recorded = true;             // the record has had this member
+  bool has_served_in_this_pod = false;  // so nobody has changed its volume since
+  bool has_gone_on_alone = false;       // and the record does not know yet
   int64_t revision = 0;
-  bool records_position = false;
+  uint64_t position = 0;  // for the record, if that is due
 };
 enum class RunStep : uint8_t {
   kGoOn,
@@ -97,11 +94,12 @@ uint64_t LivingLeader(const MemberFacts& facts);
 // Whether its cluster runs, but may not know this member, or this member none of its peers. A
 // survivor's step can leave that.
 bool SeemsLeftOut(const MemberFacts& facts);
-// The record's changes, if this member has not applied them all; otherwise 0.
-int64_t MissedChanges(const Names& names, const MemberFacts& facts);
+// For a member without a leader. One whose log ends before the record's position could not be
+// elected anyway, unless a majority of the volumes are old copies.
+bool MayCampaign(const Names& names, const MemberFacts& facts);
 // For a member that has caught up: how the record shows that its data is an old copy, or empty.
 std::optional<std::string> SignOfOldData(const Names& names, const MemberFacts& facts);
-// Before its first client: why to wait, or empty. It needs the peers if the record is unread.
+// Before its first client: why to wait, or empty.
 std::optional<std::string> ReasonNotToServe(const Names& names, const MemberFacts& facts);
 
 // After SIGTERM: why the member should still run, or empty.

@@ -77,7 +77,7 @@ Record Served(std::string survivor = "") {
 // Of a cluster that has got further than any pod.
 Record Ahead(std::string survivor = "") {
   Record record = Served(std::move(survivor));
-  record.position = {.index = 20, .changes = 10};
+  record.position = 20;
   return record;
 }
 
@@ -207,7 +207,7 @@ bool KeepsRunRules(int ordinal, const MemberFacts& facts, const RunDecision& dec
       };
       return facts.leader == 0 && record != nullptr &&
              record->survivor ==
-                 NamesOf(0).Pod(ordinal) + (record->position.index > 0 ? ":behind" : "") &&
+                 NamesOf(0).Pod(ordinal) + (record->position > 0 ? ":behind" : "") &&
              CountPeers(around, cannot_vote) == 2;
     }
     case RunStep::kRemove:  // the other two of three must vote
@@ -254,12 +254,9 @@ TEST(PodTable, AMemberAndItsStopKeepTheRulesForEveryInput) {
 }
 
 TEST(PodTable, AMemberDoubtsItselfOnlyBesideAnotherQuorum) {
-  const auto is_foreign = [](const PodState& state) { return state.cluster_id == kOtherCluster; };
   for (const PeerStates& peers : EveryPeersOf(0)) {
     MemberFacts facts{.own = Running(0, false), .view = Voters(3), .around = {.peers = peers}};
     const bool cluster_runs = CountPeers(facts.around, IsVoting) > 0;
-    EXPECT_EQ(ReasonNotToServe(NamesOf(0), facts).has_value(),
-              CountPeers(facts.around, is_foreign) > 0);
     EXPECT_FALSE(SeemsLeftOut(facts)) << "its peers would tell it";
     facts.view = Voters(1);
     EXPECT_EQ(SeemsLeftOut(facts), cluster_runs);
@@ -308,26 +305,34 @@ TEST(PodTable, AFileThatAClusterHasRunWithIsNotRestored) {
   }
 }
 
-TEST(PodTable, AnOldCopyStaysOneUntilAPersonDecides) {
-  const Names names = NamesOf(0);
-  MemberFacts facts{.own = Running(0, true),
-                    .leader = IdOf(0),
-                    .view = Voters(3),
-                    .around = {3, Ahead(), {}},
-                    .applied = {.index = 30, .changes = 9},
-                    .records_position = true};
-  EXPECT_EQ(MissedChanges(names, facts), 10);
-  EXPECT_EQ(RecordAfter(Ahead(), names, facts).position, Ahead().position);
-  facts.applied.changes = 11;
-  EXPECT_EQ(MissedChanges(names, facts), 0);
-  EXPECT_EQ(RecordAfter(Ahead(), names, facts).position, facts.applied);
+TEST(PodTable, OnlyALogThatIsKnownToBeCurrentMayLead) {
+  for (const Surroundings& around : EverySurroundingsOf(0)) {
+    for (const bool is_same_pod : {false, true}) {
+      const MemberFacts facts{.own = Running(0, false),
+                              .view = Voters(3),
+                              .around = around,
+                              .has_served_in_this_pod = is_same_pod};
+      const Record record = around.record.value_or(std::nullopt).value_or(Served());
+      ASSERT_EQ(
+          MayCampaign(NamesOf(0), facts),
+          around.record.ok() ? record.cluster_id == kCluster && record.position == 0 : is_same_pod);
+    }
+  }
+}
 
-  EXPECT_TRUE(StaysAnOldCopy(10, {.record = Ahead()}));
-  EXPECT_TRUE(StaysAnOldCopy(10, {.record = Down()}));
-  EXPECT_FALSE(StaysAnOldCopy(10, {.record = std::optional<Record>()}));
-  EXPECT_FALSE(StaysAnOldCopy(10, {.record = Served()}));
-  const StartFacts closed{.own = Holding::kRemoved, .around = facts.around, .missed_changes = 10};
-  EXPECT_THAT(DecideStart(names, closed).reason, HasSubstr("an old copy"));
+TEST(PodTable, OldCopiesNameTheChoicesOnlyIfNoPodHasNewerData) {
+  const Names names = NamesOf(0);
+  MemberFacts facts{.own = Running(0, false),
+                    .view = Voters(3),
+                    .around = {3, Ahead(), {{1, Running(1, false)}, {2, Running(2, false, 19)}}},
+                    .revision = 7};
+  EXPECT_THAT(DecideRun(names, facts).reason, HasSubstr("This pod has revision 7"));
+  facts.around.peers[2]->last_index = 20;
+  EXPECT_EQ(DecideRun(names, facts).reason, "a pod with newer data is to lead");
+  facts.position = 19;
+  EXPECT_EQ(RecordAfter(Ahead(), names, facts).position, 20);
+  facts.has_gone_on_alone = true;
+  EXPECT_EQ(RecordAfter(Ahead(), names, facts).position, 19);
 }
 
 TEST(PodTable, AMemberUnderAnotherUrlSaysSoAndDoesNotServe) {
