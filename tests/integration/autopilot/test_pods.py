@@ -230,9 +230,9 @@ def test_a_copy_from_before_the_others_joined_is_not_served_while_they_are_away(
 
 
 def write_and_await_record(api, pod, path="kv/put", request=None):
+    before = int(pod.as_root("maintenance/status", {})["raftAppliedIndex"])
     pod.as_root(path, request or {"key": b64("key")})
-    index = int(pod.as_root("maintenance/status", {})["raftAppliedIndex"])
-    wait_for("the record's position", lambda: int(api.record["data"]["position"]) >= index)
+    wait_for("the record's position", lambda: int(api.record["data"]["position"]) > before)
 
 
 def puts_a_copy_with_the_same_members_back(resolver, change):
@@ -248,9 +248,9 @@ def puts_a_copy_with_the_same_members_back(resolver, change):
         api.is_down = True
         pod.start(wait=False).await_text("it is down")
         api.is_down = False
-        pod.await_text("old copies")
+        pod.await_text("engram/survivor=kv-0:behind")
         assert not pod.says(SERVES) and not pod.says("became leader")
-        api.record = None
+        api.record["metadata"]["annotations"] = {"engram/survivor": "kv-0:behind"}
         pod.await_text(SERVES)
         assert not pod.has_the_key()
 

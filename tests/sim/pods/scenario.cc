@@ -33,7 +33,9 @@ class PodScenario {
     outside_.has_keeper = !world_.OneIn(3);
     outside_.has_password = world_.OneIn(3);
     Repeat(milliseconds(300), [this] { Reconcile(); });
-    Repeat(seconds(1), [this] { checker_.Write(AnyPod()); });
+    Repeat(seconds(1), [this] {
+      if (!writers_rest_) checker_.Write(AnyPod());
+    });
     Repeat(seconds(2), [this] { checker_.Read(AnyPod()); });
     Repeat(seconds(2), [this] {
       if (is_person_eager_) FollowAdvice();
@@ -199,7 +201,7 @@ class PodScenario {
     }
   }
 
-  // The checker still expects every write. Old copies must elect a newer volume, or serve nothing.
+  // Old copies must elect a newer volume, or serve nothing until a person names a survivor.
   void PutBackOldCopies() {
     const auto stop_and_copy = [this] {
       Scale(0);
@@ -209,8 +211,10 @@ class PodScenario {
     const auto older = stop_and_copy();
     Scale(3);
     Settle(/*with_person=*/false);
-    world_.RunFor(seconds(15));  // until the record has those writes
+    writers_rest_ = true;
+    world_.RunFor(seconds(15));  // until the record and every volume have all writes
     const auto newer = stop_and_copy();
+    writers_rest_ = false;
 
     world_.Note(Count::kOldCopies);
     for (size_t i = 0; i < older.size(); ++i) outside_.pods[i]->PutBack(older[i]);
@@ -218,9 +222,13 @@ class PodScenario {
     Scale(2 + static_cast<int>(world_.Below(2)));
     world_.RunFor(seconds(25));
     stop_and_copy();
-    const size_t lucky = world_.Below(newer.size());
-    outside_.pods[lucky]->PutBack(newer[lucky]);
+    const size_t lucky = world_.Below(2 * newer.size());
+    if (lucky < newer.size()) outside_.pods[lucky]->PutBack(newer[lucky]);
     Scale(3);
+    if (lucky >= newer.size()) {
+      world_.RunFor(seconds(10));
+      if (!FollowAdvice()) world_.Fail("P4: no log of an old copy names a step");
+    }
     Settle(/*with_person=*/false);
   }
 
@@ -383,6 +391,7 @@ class PodScenario {
   Outside outside_;
   PodChecker checker_{world_, outside_};
   Cluster cluster_;
+  bool writers_rest_ = false;
   bool is_person_eager_ = false;  // follows the logs at once, during the faults
 };
 

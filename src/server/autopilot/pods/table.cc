@@ -22,14 +22,6 @@ std::string DeleteRecordCommand(const Names& names) {
   return fmt::format("{} delete configmap {}", Kubectl(names), names.Record());
 }
 
-// Backups may be older than any volume, as after an outage of the bucket.
-std::string BackupsAsAChoice(const Names& names, int64_t own_revision) {
-  return fmt::format(
-      "This pod has revision {}. Only if '{} exec {} -c keeper -- engram-keeper windows' shows a "
-      "later one, restore the backups by deleting all claims and pods",
-      own_revision, Kubectl(names), names.Pod(names.ordinal));
-}
-
 // The annotation for a pod that is known to lack writes says so, which a routine step does not.
 std::string SurvivorName(const Names& names, int ordinal, bool is_behind) {
   return names.Pod(ordinal) + (is_behind ? ":behind" : "");
@@ -50,16 +42,21 @@ std::string LostQuorum(const Names& names, int survivor, bool is_behind, int64_t
         names.Pod(survivor), command);
   }
   if (survivor != names.ordinal)
-    return "a majority of the members has lost its data. See the log of " + names.Pod(survivor);
+    return "no volume has the last writes. The newest is that of " + names.Pod(survivor) +
+           "; see its log";
+  // Backups may be older than any volume, as after an outage of the bucket.
   return fmt::format(
-      "a majority of the members has lost its data, and this pod lacks some of their writes. {}. "
-      "Otherwise run: {}",
-      BackupsAsAChoice(names, own_revision), command);
+      "no volume has the last writes: the others are lost or old copies, and this one ends at "
+      "revision {}. Put a newer one back if you can. Only if '{} exec {} -c keeper -- "
+      "engram-keeper windows' shows a later revision, restore the backups by deleting all claims "
+      "and pods. Otherwise run: {}",
+      own_revision, Kubectl(names), names.Pod(survivor), command);
 }
 
 // A silent pod may hold anything.
 std::optional<std::string> Silence(const Names& names, const Surroundings& around) {
-  const int highest = around.peers.empty() ? 0 : around.peers.rbegin()->first;
+  if (around.peers.empty()) return std::nullopt;
+  const int highest = around.peers.rbegin()->first;
   if (around.replicas.ok() && highest >= *around.replicas && !around.peers.at(highest).ok()) {
     return fmt::format(
         "{} is a member, but beyond the replicas. Set them to {} until the cluster has a quorum",
@@ -218,21 +215,14 @@ std::optional<std::string> Moved(const Names& names, const MemberFacts& facts) {
       fmt::join(own->peer_urls, ","), names.PeerUrl(names.ordinal));
 }
 
-// Requires that every peer has responded.
-std::string WhyNoLeader(const Names& names, const MemberFacts& facts) {
+// Whether the record shows that no pod's log may lead. Requires that every peer has responded.
+bool AreOldCopies(const Names& names, const MemberFacts& facts) {
   const Record* const record = facts.around.known_record();
-  const auto may_lead = [&](const auto& peer) {
-    const PodState& state = *peer.second;
-    return state.holding == Holding::kFiles || state.has_quorum ||
-           (state.holding == Holding::kMember && state.last_index >= record->position);
-  };
-  if (MayCampaign(names, facts)) return "the members have no leader yet";
-  if (record == nullptr) return *Unread(names, facts.around);
-  if (std::ranges::any_of(facts.around.peers, may_lead)) return "a pod with newer data is to lead";
-  return fmt::format(
-      "the volumes are old copies, which lack later writes. Put a newer one back. {}. To run on "
-      "these copies instead, run: {}",
-      BackupsAsAChoice(names, facts.revision), DeleteRecordCommand(names));
+  return record != nullptr && !MayCampaign(names, facts) &&
+         std::ranges::all_of(facts.around.peers, [&](const auto& peer) {
+           return peer.second->cluster_id != record->cluster_id ||
+                  peer.second->last_index < record->position;
+         });
 }
 
 RunDecision DecideWithoutLeader(const Names& names, const MemberFacts& facts) {
@@ -258,7 +248,8 @@ RunDecision DecideWithoutLeader(const Names& names, const MemberFacts& facts) {
     }
     if (peer->second->holding != Holding::kFiles) ++gone;
   }
-  if (voters.size() - gone > voters.size() / 2) return WaitToRun(WhyNoLeader(names, facts));
+  if (voters.size() - gone > voters.size() / 2 && !AreOldCopies(names, facts))
+    return WaitToRun(Unread(names, facts.around).value_or("the members have no leader yet"));
 
   auto best = Rank(names.ordinal, facts.own);
   bool has_rival = false;
@@ -414,7 +405,7 @@ bool MayCampaign(const Names& names, const MemberFacts& facts) {
   if (!facts.around.record.ok()) return facts.has_served_in_this_pod;
   const Record* const record = facts.around.known_record();
   if (record == nullptr) return true;
-  return record->cluster_id == facts.own.cluster_id &&
+  return record->cluster_id == facts.own.cluster_id && !Unlisted(names, facts).has_value() &&
          (facts.own.last_index >= record->position || HasGoneOnAlone(names, *record, facts));
 }
 

@@ -202,13 +202,17 @@ bool KeepsRunRules(int ordinal, const MemberFacts& facts, const RunDecision& dec
   }
   switch (decision.step) {
     case RunStep::kGoOnAlone: {
+      const auto cannot_lead = [](const PodState& state) {
+        return state.holding != Holding::kFiles && !state.has_quorum;  // by the position of Ahead
+      };
       const auto cannot_vote = [](const PodState& state) {
         return IsEmpty(state) || state.holding == Holding::kRemoved;
       };
       return facts.leader == 0 && record != nullptr &&
              record->survivor ==
                  NamesOf(0).Pod(ordinal) + (record->position > 0 ? ":behind" : "") &&
-             CountPeers(around, cannot_vote) == 2;
+             (CountPeers(around, cannot_vote) == 2 ||
+              (record->position > 0 && CountPeers(around, cannot_lead) == 2));
     }
     case RunStep::kRemove:  // the other two of three must vote
       return leads && replicas > 0 && ordinal < replicas && target >= replicas &&
@@ -313,9 +317,10 @@ TEST(PodTable, OnlyALogThatIsKnownToBeCurrentMayLead) {
                               .around = around,
                               .has_served_in_this_pod = is_same_pod};
       const Record record = around.record.value_or(std::nullopt).value_or(Served());
-      ASSERT_EQ(
-          MayCampaign(NamesOf(0), facts),
-          around.record.ok() ? record.cluster_id == kCluster && record.position == 0 : is_same_pod);
+      ASSERT_EQ(MayCampaign(NamesOf(0), facts),
+                around.record.ok() ? record.cluster_id == kCluster && record.position == 0 &&
+                                         record.members.contains(IdOf(0))
+                                   : is_same_pod);
     }
   }
 }
@@ -326,9 +331,12 @@ TEST(PodTable, OldCopiesNameTheChoicesOnlyIfNoPodHasNewerData) {
                     .view = Voters(3),
                     .around = {3, Ahead(), {{1, Running(1, false)}, {2, Running(2, false, 19)}}},
                     .revision = 7};
-  EXPECT_THAT(DecideRun(names, facts).reason, HasSubstr("This pod has revision 7"));
+  EXPECT_THAT(DecideRun(names, facts).reason, HasSubstr("The newest is that of kv-2"));
+  facts.own.last_index = 19;
+  EXPECT_THAT(DecideRun(names, facts).reason, HasSubstr("ends at revision 7"));
+  EXPECT_THAT(DecideRun(names, facts).reason, HasSubstr("survivor=kv-0:behind"));
   facts.around.peers[2]->last_index = 20;
-  EXPECT_EQ(DecideRun(names, facts).reason, "a pod with newer data is to lead");
+  EXPECT_EQ(DecideRun(names, facts).reason, "the members have no leader yet");
   facts.position = 19;
   EXPECT_EQ(RecordAfter(Ahead(), names, facts).position, 20);
   facts.has_gone_on_alone = true;
@@ -341,6 +349,11 @@ TEST(PodTable, AMemberUnderAnotherUrlSaysSoAndDoesNotServe) {
   const MemberFacts facts{.own = Running(2, false), .view = Voters(3), .around = {3, Served(), {}}};
   EXPECT_THAT(ReasonNotToServe(secure, facts).value_or(""), HasSubstr("knows it as http://kv-2"));
   EXPECT_THAT(DecideRun(secure, facts).reason, HasSubstr("knows it as http://kv-2"));
+}
+
+TEST(PodTable, ALonePodWithoutALeaderCanBeScaledToZero) {
+  const MemberFacts facts{.own = Running(0, false), .view = Voters(1), .around = {0, Served(), {}}};
+  EXPECT_EQ(DecideRun(NamesOf(0), facts).step, RunStep::kWait);
 }
 
 TEST(PodTable, AbsentMembersKeepALonePodFromRestoring) {
