@@ -48,6 +48,20 @@ absl::Status CheckDataDirectory(base::Files& files, const std::string& data_dir,
   return absl::OkStatus();
 }
 
+// An interrupted restore leaves its work in or beside the data directory, and no member.
+absl::Status CheckNoRestoreIsLeft(const MemberOptions& options, const DataPaths& paths) {
+  if (options.join_existing || base::Exists(*options.files, paths.db)) return absl::OkStatus();
+  const std::string dir = base::DirName(paths.member_dir);
+  for (const std::string& work : {paths.member_dir, dir + "/", dir}) {
+    if (!base::Exists(*options.files, work + ".restoring")) continue;
+    return Failed(
+        fmt::format("a restore into {} has not finished. Repeat it; or to start an empty cluster, "
+                    "delete {}.restoring",
+                    dir, work));
+  }
+  return absl::OkStatus();
+}
+
 absl::Status CheckSchema(const DbFacts& db, const std::string& own_version) {
   ASSIGN_OR_RETURN(const cluster::Version own, cluster::ParseVersion(own_version));
   const bool undecided = db.storage_version == cluster::kUndecidedClusterVersion;
@@ -316,6 +330,7 @@ absl::StatusOr<Bootstrapped> Bootstrap(const MemberOptions& options,
   }
   Bootstrapped b{.paths = PathsOf(options)};
   RETURN_IF_ERROR(CheckDataDirectory(*options.files, options.data_dir, &b.notes));
+  RETURN_IF_ERROR(CheckNoRestoreIsLeft(options, b.paths));
   // First of all, for this waits for the lock. Whoever has it may be in the midst of making what is
   // looked at below.
   const absl::StatusOr<DbFacts> own_db = ReadDbFacts(options, b.paths.db, [&backend_options] {

@@ -101,6 +101,20 @@ def test_files_have_their_modes_and_names():
         assert member.stat().st_mode & 0o777 == 0o700
 
 
+def test_no_cluster_is_founded_where_a_restore_was_interrupted():
+    for work in ("d/member.restoring", "d/.restoring", "d.restoring"):
+        with scratch() as folder:
+            (folder / work).mkdir(parents=True)
+            server = Server(folder / "d").start(wait=False)
+            try:
+                wait_for("the start to end", lambda server=server: server.died() or server.says("ready to serve client requests"))
+                assert server.process.returncode == 1 and server.says(f"delete {folder / work}")
+                (folder / work).rmdir()
+                server.start().put("k", "v")
+            finally:
+                server.kill()
+
+
 def test_a_data_directory_in_use_is_left_alone():
     with scratch() as folder, running(folder / "d") as server:
         server.put("k", "v")
