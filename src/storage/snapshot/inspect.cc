@@ -52,22 +52,6 @@ absl::Status CheckPages(const bolt::ReadTx& tx, PageReleaser* releaser) {
   return absl::DataLossError(text);
 }
 
-// A member verifies each page that it puts into a snapshot, so a SHA-256 covers the checksums.
-absl::Status CheckSums(base::Files& files, const OpenedDb& opened) {
-  const bolt::ReadTx& tx = *opened.tx;
-  if (opened.has_trailer || !tx.meta().digest.has_value()) return absl::OkStatus();
-  if (const auto page = bolt::DamagedMetaPage(tx.source())) {
-    return base::MakeStatus(absl::StatusCode::kDataLoss,
-                            "{}: meta page {} is damaged, so the last commit may be missing",
-                            tx.path(), *page);
-  }
-  const bolt::Audit audit =
-      bolt::AuditPages(tx.source(), tx.meta(), files, mvcc::ChecksumFileOf(tx.path()));
-  if (!audit.damaged) return absl::OkStatus();
-  return base::MakeStatus(absl::StatusCode::kDataLoss, "{}: {}", tx.path(),
-                          bolt::DamageText(tx.source(), audit, mvcc::DescribePage));
-}
-
 using ReadChecked = absl::FunctionRef<absl::Status(const bolt::ReadTx&)>;
 
 absl::Status ReadNothing(const bolt::ReadTx&) { return absl::OkStatus(); }
@@ -119,6 +103,20 @@ absl::StatusOr<OpenedDb> OpenChecked(const std::string& path, const ReadOptions&
                       ReadNothing);
 }
 
+absl::Status CheckSums(base::Files& files, const bolt::ReadTx& tx) {
+  if (!tx.meta().digest.has_value()) return absl::OkStatus();
+  if (const auto page = bolt::DamagedMetaPage(tx.source())) {
+    return base::MakeStatus(absl::StatusCode::kDataLoss,
+                            "{}: meta page {} is damaged, so the last commit may be missing",
+                            tx.path(), *page);
+  }
+  const bolt::Audit audit =
+      bolt::AuditPages(tx.source(), tx.meta(), files, mvcc::ChecksumFileOf(tx.path()));
+  if (!audit.damaged) return absl::OkStatus();
+  return base::MakeStatus(absl::StatusCode::kDataLoss, "{}: {}", tx.path(),
+                          bolt::DamageText(tx.source(), audit, mvcc::DescribePage));
+}
+
 absl::StatusOr<Summary> Summarize(const bolt::ReadTx& tx) {
   Summary summary;
   ASSIGN_OR_RETURN(summary.hash, HashAll(tx));
@@ -135,7 +133,7 @@ absl::StatusOr<Summary> Inspect(base::Files& files, base::Clock& clock, const st
   absl::StatusOr<Summary> summary;
   const auto read = [&](const bolt::ReadTx& tx) { return (summary = Summarize(tx)).status(); };
   ASSIGN_OR_RETURN(const OpenedDb opened, OpenAndCheck(files, clock, path, options, nullptr, read));
-  RETURN_IF_ERROR(CheckSums(files, opened));
+  if (!opened.has_trailer) RETURN_IF_ERROR(CheckSums(files, *opened.tx));
   summary->has_trailer = opened.has_trailer;
   return summary;
 }
@@ -180,7 +178,7 @@ absl::StatusOr<HashKv> HashKvOffline(base::Files& files, base::Clock& clock,
     return (hash = HashKvOf(tx, revision)).status();
   };
   ASSIGN_OR_RETURN(const OpenedDb opened, OpenAndCheck(files, clock, path, options, nullptr, read));
-  RETURN_IF_ERROR(CheckSums(files, opened));
+  if (!opened.has_trailer) RETURN_IF_ERROR(CheckSums(files, *opened.tx));
   return hash;
 }
 

@@ -76,4 +76,8 @@ absl::StatusOr<HashKv> HashKvOffline(base::Files& files, base::Clock& clock,
 absl::StatusOr<HashKv> HashKvOf(const bolt::ReadTx& tx, int64_t revision,
                                 const LiveRecords* live = nullptr);
 
+// Verifies the pages, if Engram wrote them. A member does so for each page that it puts into a
+// snapshot, so the SHA-256 that it appends covers this.
+absl::Status CheckSums(base::Files& files, const bolt::ReadTx& tx);
+
 }  // namespace snapshot

@@ -67,6 +67,26 @@ def test_damage_in_a_late_frame_leaves_nothing_behind(r):
     assert not [path for path in r.keeper.state_dir.rglob("*") if path.stat().st_size >= 1 << 20]
 
 
+def test_a_new_sha_256_does_not_get_a_damaged_page_imported(r):
+    r.client.put("/key", "the original value")
+    path = r.folder / "saved.db"
+    subprocess.run([f"{BIN}/engramctl", f"--endpoints={r.member.url}", "snapshot", "save", path], check=True, capture_output=True)
+    r.keeper.ok("import", str(path))
+    db = path.read_bytes()[:-32].replace(b"the original value", b"the 0riginal value")
+    path.write_bytes(db + hashlib.sha256(db).digest())
+    r.keeper.fails(DAMAGED, "import", str(path))
+
+
+def test_a_backup_that_is_terminated_leaves_no_plain_snapshot(r):
+    fill(r)
+    r.keeper.configure(cluster_more="snapshot_bandwidth: 1MiB/s")
+    backup = r.keeper.begin("backup")
+    wait_for("the download", lambda: list(r.keeper.state_dir.rglob("snapshot.db.part")))
+    backup.terminate()
+    backup.communicate(timeout=60)
+    assert backup.returncode != 0 and not list(r.keeper.state_dir.rglob("snapshot.db*"))
+
+
 def test_a_restore_is_published_only_once_it_has_told_what_is_lost(r):
     r.client.put("/key", "value")
     r.keeper.ok("backup")

@@ -135,6 +135,7 @@ absl::StatusOr<Examination> Examine(base::Files& files, base::Clock& clock, cons
     return base::MakeStatus(absl::StatusCode::kDataLoss,
                             "{}: the SHA-256 at the end of the snapshot is missing", path);
   }
+  if (!options.is_from_a_member) RETURN_IF_ERROR(snapshot::CheckSums(files, *opened.tx));
   Examination out;
   ASSIGN_OR_RETURN(out.bounds, snapshot::BoundsOf(*opened.tx));
   ASSIGN_OR_RETURN(out.storage_version, snapshot::StorageVersion(*opened.tx));

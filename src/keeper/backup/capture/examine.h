@@ -37,6 +37,8 @@ struct ExamineOptions {
   bool digest_was_checked = false;
   // Takes twice the time, and leaves a CPU more to a member beside it.
   bool one_thread = false;
+  // Anybody may have appended the SHA-256, also to a damaged db.
+  bool is_from_a_member = true;
 };
 // Checks the SHA-256 at the end and every page, then reads all rows. DataLoss when the digest is
 // missing or wrong, a page is damaged, or a revision above the compacted one is missing.

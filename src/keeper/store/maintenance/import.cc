@@ -197,8 +197,9 @@ absl::StatusOr<ImportResult> ImportSnapshot(repository::Environment env,
                                      vault::ForSnapshot(keys.seal, base::UsableCpus()), fill));
   if (const catalog::Object* earlier = FindImported(known, cluster, sealed.plain_sha256))
     return ImportResult{.object = *earlier, .is_new = false};
-  const auto examined = capture::Examine(env.files, env.clock, plain_path,
-                                         {.digest_was_checked = sealed.ends_with_its_digest});
+  const auto examined = capture::Examine(
+      env.files, env.clock, plain_path,
+      {.digest_was_checked = sealed.ends_with_its_digest, .is_from_a_member = false});
   RETURN_IF_ERROR(base::Annotate(examined.status(), "not a whole etcd snapshot"));
 
   // A writer of its own, whose log and spool end with this call: the file remains if it fails.

@@ -218,7 +218,7 @@ class Healer {
                    std::string* from) {
     absl::Status got = absl::DataLossError("no store has an intact copy");
     for (const ledger::ReadableStore* source : whole) {
-      got = Read(*source, object, file, 0);
+      got = base::Annotate(Read(*source, object, file, 0), "the copy in store " + source->name);
       *from = source->name;
       if (got.ok()) return got;
     }
