@@ -15,6 +15,8 @@ extern "C" int LLVMFuzzerTestOneInput(const uint8_t* data, size_t size) {
     const auto again = pods::DecodeRecord(pods::EncodeRecord({}, *record));
     CHECK(again.ok() && *again == *record);
   }
+  const pods::Admission admission = pods::DecodeAdmission(bytes);
+  CHECK(pods::DecodeAdmission(pods::EncodeAdmission(admission)).epoch == admission.epoch);
   const int replicas = pods::DecodeReplicas(bytes).value_or(0);
   CHECK(replicas >= 0 && replicas <= pods::kPodsMax);
   CHECK(!pods::DecodeFailure(500, bytes).ok());

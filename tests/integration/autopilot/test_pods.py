@@ -217,7 +217,8 @@ def puts_a_copy_back(resolver):
         first.lose_volume()
         Path(copy).rename(first.data_dir)
         api.replicas = 1
-        first.start(wait=False).await_text("kv-2 is a member, but beyond the replicas")
+        api.record["data"]["position"] = "0"  # as it may be for 10 s
+        first.start(wait=False).await_text("an old copy, from before kv-2 joined")
         assert not first.says(SERVES)
         api.replicas = 3
         serve(*pods[1:])
@@ -243,8 +244,11 @@ def puts_a_copy_with_the_same_members_back(resolver, change):
         serve(pod)
         write_and_await_record(api, pod, change, {"name": "shop"} if change == "auth/role/add" else None)
 
+        pod.kill()
+        newer = shutil.copytree(pod.data_dir, f"{pod.data_dir}.newer")
         pod.lose_volume()
         Path(copy).rename(pod.data_dir)
+        api.record["metadata"]["annotations"] = {"engram/survivor": "kv-0"}
         api.is_down = True
         pod.start(wait=False).await_text("it is down")
         api.is_down = False
@@ -253,6 +257,13 @@ def puts_a_copy_with_the_same_members_back(resolver, change):
         api.record["metadata"]["annotations"] = {"engram/survivor": "kv-0:behind"}
         pod.await_text(SERVES)
         assert not pod.has_the_key()
+
+        pod.lose_volume()
+        Path(newer).rename(pod.data_dir)
+        pod.start(wait=False).await_text("kubectl -n shop delete configmap kv-record")
+        assert pod.says("from before a survivor went on") and not pod.says(SERVES)
+        api.record = None
+        pod.await_text(SERVES)
 
 
 @pytest.mark.parametrize("change", ["kv/put", "auth/role/add"])

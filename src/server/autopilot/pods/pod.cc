@@ -21,7 +21,7 @@ constexpr base::Duration kBusyLookInterval = std::chrono::milliseconds(500);
 constexpr base::Duration kPositionInterval = std::chrono::seconds(10);
 constexpr base::Duration kLeftOutTimeMax = std::chrono::seconds(15);
 
-// It exists once the record has had this member, and names the last pod in which that was admitted.
+// It exists once the record has had this member.
 std::string AdmissionPath(const member::MemberOptions& options) {
   return base::JoinPath(member::PathsOf(options).member_dir, "in-record");
 }
@@ -42,9 +42,10 @@ MemberFacts Pod::FactsOf(member::Member& member) const {
   const cluster::Member* const own = facts.view->Find(member.id());
   const bool is_listed_voter = own != nullptr && !own->is_learner;
   facts.votes = is_listed_voter && !member.is_learner();
-  const base::MutexLock lock(mutex_);
-  facts.was_recorded = admitted_in_.has_value();
-  facts.has_served_in_this_pod = admitted_in_ == options_.uid;
+  const std::optional<Admission> admitted = admission();
+  facts.was_recorded = admitted.has_value();
+  facts.has_served_in_this_pod = admitted.has_value() && admitted->pod_uid == options_.uid;
+  facts.epoch = admitted.transform([](const Admission& one) { return one.epoch; });
   facts.own.has_joined = is_listed_voter || facts.was_recorded;
   return facts;
 }
@@ -61,11 +62,22 @@ PodState Pod::state() const {
 }
 
 absl::Status Pod::ReadAdmission(const member::MemberOptions& options) {
-  const absl::StatusOr<std::string> uid = base::ReadFile(*options.files, AdmissionPath(options));
-  if (!uid.ok() && !absl::IsNotFound(uid.status())) return uid.status();
+  const absl::StatusOr<std::string> text = base::ReadFile(*options.files, AdmissionPath(options));
+  if (!text.ok() && !absl::IsNotFound(text.status())) return text.status();
   const base::MutexLock lock(mutex_);
-  admitted_in_ = uid.ok() ? std::optional(*uid) : std::nullopt;
+  admission_ = text.ok() ? std::optional(DecodeAdmission(*text)) : std::nullopt;
   return absl::OkStatus();
+}
+
+absl::Status Pod::WriteAdmission(const member::MemberOptions& options, const Admission& admission) {
+  RETURN_IF_ERROR(base::WriteFileAtomically(*options.files, AdmissionPath(options),
+                                            EncodeAdmission(admission), 0600));
+  return ReadAdmission(options);
+}
+
+std::optional<Admission> Pod::admission() const {
+  const base::MutexLock lock(mutex_);
+  return admission_;
 }
 
 void Pod::Publish(const PodState& state) {
@@ -139,13 +151,16 @@ absl::Status Pod::CheckNotLeftOut(const MemberFacts& facts) {
 
 absl::Status Pod::TryToAdmit(member::Member& member) {
   MemberFacts facts = FactsOf(member);
+  const auto ensure_auth = [&] {
+    return base::Annotate(EnsureAuth(member, release_, options_.bcrypt_cost), "auth is not on yet");
+  };
+  if (facts.has_served_in_this_pod) return ensure_auth();
   facts.around.record = release_.ReadRecord();
-  if (facts.around.RecordNamesAnother(member.cluster_id()))
+  if (facts.around.RecordSupersedes(member.cluster_id(), facts.epoch))
     return Retire(DecideRun(names(), facts), member.cluster_id());
-  if (has_gone_on_alone_) {
-    facts.has_gone_on_alone = true;
+  // Others can join a survivor once it serves, and must then find its epoch in the record.
+  if (facts.was_recorded && admission()->pod_uid.empty()) {
     RETURN_IF_ERROR(UpdateRecord(member, facts));
-    facts.has_gone_on_alone = has_gone_on_alone_ = false;
     facts.around.record = release_.ReadRecord();
   }
   if (const cluster::Member* const own = facts.view->Find(member.id());
@@ -157,13 +172,12 @@ absl::Status Pod::TryToAdmit(member::Member& member) {
   }
   facts.view = member.membership();  // no older than the record
   if (const auto reason = ReasonNotToServe(names(), facts)) return absl::UnavailableError(*reason);
-  RETURN_IF_ERROR(
-      base::Annotate(EnsureAuth(member, release_, options_.bcrypt_cost), "auth is not on yet"));
-  if (facts.has_served_in_this_pod) return absl::OkStatus();
+  RETURN_IF_ERROR(ensure_auth());
   if (!facts.was_recorded) RETURN_IF_ERROR(UpdateRecord(member, facts));
-  RETURN_IF_ERROR(base::WriteFileAtomically(*member.options().files,
-                                            AdmissionPath(member.options()), options_.uid, 0600));
-  return ReadAdmission(member.options());
+  const Record* const record = facts.around.known_record();
+  return WriteAdmission(member.options(),
+                        {.epoch = record != nullptr ? record->epoch : facts.epoch.value_or(0),
+                         .pod_uid = options_.uid});
 }
 
 absl::Status Pod::Admit(member::Member& member, absl::FunctionRef<absl::Status()> loss) {
@@ -188,7 +202,7 @@ absl::Status Pod::Watch(member::Member& member) {
   }
   const bool is_stopping = is_stopping_;
   const bool leads = facts.leader == member.id();
-  if (facts.leader != 0 && facts.votes && !leads && !is_stopping) {
+  if (facts.own.has_quorum && facts.votes && !leads && !is_stopping) {
     watch_log_.OnProgress();
     left_out_since_.reset();
     return absl::OkStatus();
@@ -242,7 +256,7 @@ absl::Status Pod::Take(const RunDecision& decision, member::Member& member,
     case RunStep::kRetire:
       return Retire(decision, member.cluster_id());
     case RunStep::kGoOnAlone:
-      goes_on_alone_ = true;
+      next_epoch_ = facts.around.known_record()->epoch + 1;
       return member::WithFault(
           member::Fault::kLostPeers,
           absl::UnavailableError("a majority has lost its data, and this pod is the survivor"));

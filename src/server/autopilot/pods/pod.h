@@ -64,6 +64,8 @@ class Pod {
   class Starter;
 
   absl::Status ReadAdmission(const member::MemberOptions& options);
+  absl::Status WriteAdmission(const member::MemberOptions& options, const Admission& admission);
+  std::optional<Admission> admission() const;
   void Publish(const PodState& state);
   // Without its peers.
   Surroundings ReadRelease();
@@ -82,17 +84,16 @@ class Pod {
   base::Duration next_look_{};                    // monotonic
   base::Duration next_position_{};                // monotonic
   std::optional<base::Duration> left_out_since_;  // monotonic
-  bool has_gone_on_alone_ = false;  // and the record does not know yet; the starting thread
   bool has_looked_while_stopping_ = false;
   std::atomic<bool> is_stopping_{false};
   std::atomic<bool> may_campaign_{false};
   std::atomic<bool> has_let_go_{false};
-  std::atomic<bool> goes_on_alone_{false};    // at the next start
+  std::atomic<uint64_t> next_epoch_{0};       // above 0: it goes on alone at the next start
   std::atomic<uint64_t> retired_cluster_{0};  // of its files, while the record names another
   std::atomic<bool> may_be_member_{false};    // although it has ended as removed
   mutable base::Mutex mutex_;
   PodState state_ ABSL_GUARDED_BY(mutex_);
-  std::optional<std::string> admitted_in_ ABSL_GUARDED_BY(mutex_);  // see ReadAdmission
+  std::optional<Admission> admission_ ABSL_GUARDED_BY(mutex_);  // as on the volume
 };
 
 }  // namespace pods

@@ -64,7 +64,8 @@ class Pod::Starter {
 
   absl::StatusOr<StartKind> Opening(StartKind kind) {
     RETURN_IF_ERROR(pod_.ReadAdmission(options_));
-    pod_.may_campaign_ = options_.force_new_cluster || kind == StartKind::kFirstStart;
+    pod_.may_campaign_ = options_.force_new_cluster || kind == StartKind::kFirstStart ||
+                         pod_.admission().value_or(Admission()).pod_uid == pod_.options_.uid;
     options_.may_campaign = &pod_.may_campaign_;
     pod_.Publish({.holding = Holding::kFiles});
     return kind;
@@ -116,7 +117,9 @@ class Pod::Starter {
 
     facts.around = pod_.ReadRelease();
     const uint64_t retired = found_ == replace::Cause::kRemoved ? pod_.retired_cluster_.load() : 0;
-    if (retired != 0 && facts.around.record.ok() && !facts.around.RecordNamesAnother(retired)) {
+    const auto epoch = pod_.admission().transform([](const Admission& one) { return one.epoch; });
+    if (retired != 0 && facts.around.record.ok() &&
+        !facts.around.RecordSupersedes(retired, epoch)) {
       facts.own = Holding::kFiles;  // a person has deleted or corrected the record
       return facts;
     }
@@ -159,8 +162,9 @@ class Pod::Starter {
 
   absl::StatusOr<StartKind> Start() {
     pod_.retired_cluster_ = 0;
-    if (pod_.goes_on_alone_.exchange(false)) {
-      options_.force_new_cluster = pod_.has_gone_on_alone_ = true;
+    if (const uint64_t epoch = pod_.next_epoch_.exchange(0); epoch != 0) {
+      RETURN_IF_ERROR(pod_.WriteAdmission(options_, {.epoch = epoch}));
+      options_.force_new_cluster = true;
       return StartKind::kRestart;
     }
     // A founding that was cut off before its first entry cannot go on without its token.

@@ -20,6 +20,16 @@ std::string MembersText(const std::map<uint64_t, int>& members) {
 
 }  // namespace
 
+std::string EncodeAdmission(const Admission& admission) {
+  return fmt::format("{} {}", admission.epoch, admission.pod_uid);
+}
+
+Admission DecodeAdmission(const std::string& text) {
+  Admission admission;
+  std::istringstream(text) >> admission.epoch >> admission.pod_uid;
+  return admission;
+}
+
 Record Updated(Record record, const Names& names, uint64_t cluster_id,
                const cluster::Membership::View& view) {
   record.cluster_id = cluster_id;
@@ -43,7 +53,8 @@ std::string EncodeRecord(const Names& names, const Record& record) {
                  {"restored", record.restored},
                  {"served", record.served ? "true" : "false"},
                  {"members", MembersText(record.members)},
-                 {"position", std::to_string(record.position)}}}};
+                 {"position", std::to_string(record.position)},
+                 {"epoch", std::to_string(record.epoch)}}}};
   if (!record.version.empty()) {
     json["metadata"]["resourceVersion"] = record.version;
     json["metadata"]["annotations"][kSurvivorAnnotation] =
@@ -67,9 +78,12 @@ absl::StatusOr<Record> DecodeRecord(std::string_view config_map) {
     record.members[id] = ordinal;
   const std::string position = TextAt(json, {"data", "position"});
   std::istringstream(position) >> record.position;
+  const std::string epoch = TextAt(json, {"data", "epoch"});
+  std::istringstream(epoch) >> record.epoch;
   if (!base::ParseHexId(TextAt(json, {"data", "cluster"}), &record.cluster_id) ||
       (served != "true" && served != "false") || MembersText(record.members) != members ||
-      std::to_string(record.position) != position || record.version.empty()) {
+      std::to_string(record.position) != position || std::to_string(record.epoch) != epoch ||
+      record.version.empty()) {
     return absl::DataLossError(
         "it is not a record that a pod wrote. Undo the edit; or delete it, but only if the volumes "
         "still have the data");

@@ -24,11 +24,21 @@ struct Record {
   std::string survivor;   // the pod that a person has chosen to go on alone, or empty
   std::string version;    // Kubernetes' resourceVersion; empty until it is stored
   uint64_t position = 0;  // the raft index of a write that a leader has applied
+  uint64_t epoch = 0;     // grows with each survivor, whose history parts from the one before
   friend bool operator==(const Record&, const Record&) = default;
 
   // Whether nothing is lost if pod 0 founds again.
   bool is_only_begun() const { return !served && restored.empty(); }
 };
+
+// What a volume remembers of the record that has had its member.
+struct Admission {
+  uint64_t epoch = 0;
+  std::string pod_uid;  // the last pod that has served from it. Empty: it is to begin that epoch
+};
+std::string EncodeAdmission(const Admission& admission);
+// Damage gives one that proves nothing.
+Admission DecodeAdmission(const std::string& text);
 
 // What a member with a quorum makes of `record`, which is empty or names its cluster.
 Record Updated(Record record, const Names& names, uint64_t cluster_id,

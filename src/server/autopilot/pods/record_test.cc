@@ -11,11 +11,11 @@ namespace {
 constexpr std::string_view kStored =
     R"({"kind":"ConfigMap","metadata":{"name":"kv-record","resourceVersion":"7",)"
     R"("annotations":{"engram/survivor":"kv-1"}},"data":{"cluster":"c1",)"
-    R"("members":"1 a\n10 ffffffffffffffff\n","position":"12","restored":"latest",)"
+    R"("members":"1 a\n10 ffffffffffffffff\n","epoch":"3","position":"12","restored":"latest",)"
     R"("served":"true"}})";
 
 TEST(PodRecord, ReadsWhatWasStored) {
-  const Record expected{0xc1, "latest", true, {{0xa, 1}, {UINT64_MAX, 10}}, "kv-1", "7", 12};
+  const Record expected{0xc1, "latest", true, {{0xa, 1}, {UINT64_MAX, 10}}, "kv-1", "7", 12, 3};
   EXPECT_EQ(DecodeRecord(kStored).value_or(Record()), expected);
   EXPECT_EQ(DecodeRecord(EncodeRecord({}, expected)).value_or(Record()), expected);
 }

@@ -27,11 +27,6 @@ std::string SurvivorName(const Names& names, int ordinal, bool is_behind) {
   return names.Pod(ordinal) + (is_behind ? ":behind" : "");
 }
 
-bool IsNamedSurvivor(const Names& names, const Record& record, bool is_behind) {
-  return record.survivor == SurvivorName(names, names.ordinal, true) ||
-         record.survivor == SurvivorName(names, names.ordinal, is_behind);
-}
-
 std::string LostQuorum(const Names& names, int survivor, bool is_behind, int64_t own_revision) {
   const std::string command =
       fmt::format("{} annotate --overwrite configmap {} {}={}", Kubectl(names), names.Record(),
@@ -47,9 +42,10 @@ std::string LostQuorum(const Names& names, int survivor, bool is_behind, int64_t
   // Backups may be older than any volume, as after an outage of the bucket.
   return fmt::format(
       "no volume has the last writes: the others are lost or old copies, and this one ends at "
-      "revision {}. Put a newer one back if you can. Only if '{} exec {} -c keeper -- "
-      "engram-keeper windows' shows a later revision, restore the backups by deleting all claims "
-      "and pods. Otherwise run: {}",
+      "revision {}. Put a newer one back if you can. Only if there are backups, and the last line "
+      "of '{} exec {} -c "
+      "keeper -- engram-keeper windows' has that revision or a later one, restore them by "
+      "deleting all claims and pods. Otherwise run: {}",
       own_revision, Kubectl(names), names.Pod(survivor), command);
 }
 
@@ -271,17 +267,17 @@ RunDecision DecideWithoutLeader(const Names& names, const MemberFacts& facts) {
   if (record == nullptr) return {.step = RunStep::kUpdateRecord};  // for the annotation
   const auto [term, index, lowest] = best;
   const bool is_behind = index < record->position;
-  if (IsNamedSurvivor(names, *record, is_behind) && facts.own.last_term == term &&
-      facts.own.last_index == index) {
+  const bool is_named = record->survivor == SurvivorName(names, names.ordinal, true) ||
+                        record->survivor == SurvivorName(names, names.ordinal, is_behind);
+  if (is_named && facts.own.last_term == term && facts.own.last_index == index) {
     return {.step = RunStep::kGoOnAlone};
   }
   return WaitToRun(LostQuorum(names, -lowest, is_behind, facts.revision));
 }
 
 // What the lost members had is then given up.
-bool HasGoneOnAlone(const Names& names, const Record& record, const MemberFacts& facts) {
-  return facts.has_gone_on_alone || (IsNamedSurvivor(names, record, /*is_behind=*/false) &&
-                                     facts.view->Voters() == std::vector{facts.own.member_id});
+bool HasGoneOnAlone(const Record& record, const MemberFacts& facts) {
+  return facts.epoch > record.epoch && facts.view->Voters() == std::vector{facts.own.member_id};
 }
 
 bool Votes(const Names& names, const MemberFacts& facts, uint64_t id) {
@@ -328,6 +324,11 @@ bool Surroundings::RecordNamesAnother(uint64_t cluster_id) const {
   return known_record() != nullptr && known_record()->cluster_id != cluster_id;
 }
 
+bool Surroundings::RecordSupersedes(uint64_t cluster_id, std::optional<uint64_t> epoch) const {
+  return RecordNamesAnother(cluster_id) ||
+         (known_record() != nullptr && epoch.has_value() && *epoch < known_record()->epoch);
+}
+
 bool IsBeyond(const Names& names, const cluster::Member& member, const Surroundings& around) {
   const int replicas = around.replicas.value_or(0);
   return replicas > 0 && names.OrdinalOf(member).value_or(0) >= replicas;
@@ -357,9 +358,11 @@ StartDecision DecideStart(const Names& names, const StartFacts& facts) {
 
 Record RecordAfter(Record record, const Names& names, const MemberFacts& facts) {
   if (IsSnapshotFile(facts.restore)) record.restored = facts.restore;
-  if (HasGoneOnAlone(names, record, facts)) record.position = 0;
-  // Its log may lack an addition, whose member would then never be removed.
-  if (facts.has_gone_on_alone) record.members.clear();
+  if (record.version.empty() || HasGoneOnAlone(record, facts)) {
+    record.epoch = facts.epoch.value_or(0);
+    record.position = 0;
+    record.members.clear();  // its log may lack an addition, whose member is then never removed
+  }
   record.position = std::max(record.position, facts.position);
   return Updated(std::move(record), names, facts.own.cluster_id, *facts.view);
 }
@@ -371,6 +374,8 @@ RunDecision DecideRun(const Names& names, const MemberFacts& facts) {
             .reason = fmt::format("its data is of cluster {:x}, but the ConfigMap {} names {:x}",
                                   facts.own.cluster_id, names.Record(), record->cluster_id)};
   }
+  if (facts.around.RecordSupersedes(facts.own.cluster_id, facts.epoch))
+    return {.step = RunStep::kRetire, .reason = "its data is from before a survivor went on"};
   if (facts.leader == 0) return DecideWithoutLeader(names, facts);
   if (facts.leader != facts.own.member_id || !facts.own.has_quorum) return {};
   if (auto unread = Unread(names, facts.around)) return WaitToRun(*std::move(unread));
@@ -402,11 +407,12 @@ bool SeemsLeftOut(const MemberFacts& facts) {
 }
 
 bool MayCampaign(const Names& names, const MemberFacts& facts) {
-  if (!facts.around.record.ok()) return facts.has_served_in_this_pod;
+  if (facts.has_served_in_this_pod) return true;
   const Record* const record = facts.around.known_record();
-  if (record == nullptr) return true;
-  return record->cluster_id == facts.own.cluster_id && !Unlisted(names, facts).has_value() &&
-         (facts.own.last_index >= record->position || HasGoneOnAlone(names, *record, facts));
+  if (record == nullptr) return facts.around.record.ok();
+  if (facts.around.RecordSupersedes(facts.own.cluster_id, facts.epoch)) return false;
+  return HasGoneOnAlone(*record, facts) ||
+         (facts.own.last_index >= record->position && !Unlisted(names, facts).has_value());
 }
 
 std::optional<std::string> SignOfOldData(const Names& names, const MemberFacts& facts) {

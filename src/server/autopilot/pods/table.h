@@ -36,6 +36,8 @@ struct Surroundings {
   // Null if there is none, or it cannot be read.
   const Record* known_record() const;
   bool RecordNamesAnother(uint64_t cluster_id) const;
+  // Also if a survivor has gone on since `epoch`.
+  bool RecordSupersedes(uint64_t cluster_id, std::optional<uint64_t> epoch) const;
 };
 
 // Of the peers that have a quorum, in a cluster that the record allows.
@@ -66,13 +68,13 @@ struct MemberFacts {
   std::string restore = kRestoreLatest;
   bool was_recorded = true;             // the record has had this member
   bool has_served_in_this_pod = false;  // so nobody has changed its volume since
-  bool has_gone_on_alone = false;       // and the record does not know yet
+  std::optional<uint64_t> epoch;        // of its volume
   int64_t revision = 0;
   uint64_t position = 0;  // for the record, if that is due
 };
 enum class RunStep : uint8_t {
   kGoOn,
-  kRetire,     // the release runs another cluster
+  kRetire,     // the release runs another cluster, or another history of it
   kGoOnAlone,  // as with --force-new-cluster
   kUpdateRecord,
   kHandOver,  // the leadership, to `member`

@@ -318,9 +318,8 @@ TEST(PodTable, OnlyALogThatIsKnownToBeCurrentMayLead) {
                               .has_served_in_this_pod = is_same_pod};
       const Record record = around.record.value_or(std::nullopt).value_or(Served());
       ASSERT_EQ(MayCampaign(NamesOf(0), facts),
-                around.record.ok() ? record.cluster_id == kCluster && record.position == 0 &&
-                                         record.members.contains(IdOf(0))
-                                   : is_same_pod);
+                is_same_pod || (around.record.ok() && record.cluster_id == kCluster &&
+                                record.position == 0 && record.members.contains(IdOf(0))));
     }
   }
 }
@@ -339,8 +338,25 @@ TEST(PodTable, OldCopiesNameTheChoicesOnlyIfNoPodHasNewerData) {
   EXPECT_EQ(DecideRun(names, facts).reason, "the members have no leader yet");
   facts.position = 19;
   EXPECT_EQ(RecordAfter(Ahead(), names, facts).position, 20);
-  facts.has_gone_on_alone = true;
-  EXPECT_EQ(RecordAfter(Ahead(), names, facts).position, 19);
+}
+
+TEST(PodTable, ASurvivorSupersedesEveryEarlierVolume) {
+  const Names names = NamesOf(0);
+  MemberFacts facts{
+      .own = Running(0, false), .view = Voters(1), .around = {1, Ahead("kv-0"), {}}, .epoch = 0};
+  EXPECT_FALSE(MayCampaign(names, facts)) << "the routine step is not enough";
+  facts.epoch = 1;
+  EXPECT_TRUE(MayCampaign(names, facts));
+  const Record after = RecordAfter(Ahead(), names, facts);
+  EXPECT_EQ(std::pair(after.epoch, after.position), std::pair(uint64_t{1}, uint64_t{0}));
+
+  facts.around.record = after;
+  facts.epoch = 0;
+  EXPECT_FALSE(MayCampaign(names, facts));
+  for (const uint64_t leader : {uint64_t{0}, IdOf(1)}) {
+    facts.leader = leader;
+    EXPECT_EQ(DecideRun(names, facts).step, RunStep::kRetire);
+  }
 }
 
 TEST(PodTable, AMemberUnderAnotherUrlSaysSoAndDoesNotServe) {
