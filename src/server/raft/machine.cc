@@ -276,9 +276,12 @@ void Machine::Tick() {
     return;
   }
   ++election_elapsed_;
-  if (election_elapsed_ >= randomized_election_timeout_ + campaign_delay_ticks && Promotable()) {
+  if (election_elapsed_ < randomized_election_timeout_ + campaign_delay_ticks) return;
+  if (Promotable()) {
     election_elapsed_ = 0;
     Hup(false);
+  } else if (!may_campaign) {
+    CHECK(ForgetLeader().ok());  // as a campaign would
   }
 }
 

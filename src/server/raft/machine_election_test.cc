@@ -42,6 +42,18 @@ TEST_F(MachineElection, IsPostponedByAVoteOrANewTermButNotByAPreVote) {
   EXPECT_EQ(ticks_after(MessageType::kPreVote, 4), kTimeoutTicks - 5);
 }
 
+TEST_F(MachineElection, OneThatMayNotCampaignForgetsASilentLeader) {
+  Start();
+  machine_->may_campaign = false;
+  Receive(MessageType::kHeartbeat, 2, 3);
+  Campaign();
+  EXPECT_EQ(State(), "StateFollower term:3 vote:0 lead:2");
+  Tick(2 * kTimeoutTicks);
+  EXPECT_EQ(State(), "StateFollower term:3 vote:0 lead:0");
+  machine_->may_campaign = true;
+  EXPECT_EQ(TicksToCampaign(), 1);
+}
+
 TEST_F(MachineElection, OnlyAVoterCampaigns) {
   for (const ConfState& members :
        {ConfState{.voters = {2}}, ConfState{.voters = {2}, .learners = {1}}}) {

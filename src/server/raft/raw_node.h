@@ -192,7 +192,8 @@ class RawNode {
   // The node waits so many ticks beyond its election timeout before it campaigns, which lets others
   // win. It votes as usual, and Campaign() and transfers are not delayed.
   void SetCampaignDelay(int ticks);
-  // While it is false, the node votes and follows, but is not promotable.
+  // While it is false, the node votes and follows, but is not promotable. It still forgets a
+  // leader that has been silent for an election timeout.
   void AllowCampaigns(bool allowed);
   // For async_storage_writes, while writes are slow. Committed entries are handed out before they
   // are durable here, up to a configuration change, and a follower keeps its leader sending
