@@ -71,6 +71,11 @@ def now():
     return time.strftime("%Y-%m-%dT%H:%M:%SZ", time.gmtime())
 
 
+def claim(release, name):
+    release.apply({"apiVersion": "v1", "kind": "PersistentVolumeClaim", "metadata": {"name": name},
+                   "spec": {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "1Gi"}}}})
+
+
 def uids(release):
     return {name: pod["metadata"]["uid"] for name, pod in release.pods().items()}
 
@@ -241,6 +246,25 @@ def test_a_point_that_was_set_on_a_running_release_undoes_nothing_later(new_rele
         release.sh(START_UPGRADE + DELETE_PODS)
 
 
+def test_an_old_volume_in_a_new_namespace_waits_for_the_backups(new_release, tmp_path):
+    release = install(new_release(backups=True), 1)
+    await_backup(release)
+    scale(release, 0)
+    subprocess.run(["cp", "-a", release.volume("data-etcd-0") / "data", tmp_path / "old"], check=True)
+    scale(release, 1)
+    release.witness.expect_restore(await_backup(release))
+
+    release.sh("kubectl delete namespace $NAMESPACE")
+    release.create_namespace()
+    claim(release, "data-etcd-0")
+    subprocess.run(["cp", "-a", tmp_path / "old", release.volume("data-etcd-0") / "data"], check=True)
+    release.sh(KEEPER_SECRET_AGAIN + START_INSTALL)
+    release.await_reason("etcd-0", "engram/survivor=etcd-0:behind")
+    assert_nobody_serves(release)
+    with release.step("the backups instead of the old volume", 1):
+        release.lose_volumes(0)
+
+
 def test_bitnamis_volumes_are_taken_over(new_release):
     release = new_release()
     release.witness.stop()
@@ -269,8 +293,7 @@ def test_a_snapshot_of_etcd_3_5_is_imported(new_release, tmp_path):
         old.ok("/v3/auth/user/add", USER)
         subprocess.run([f"{BIN}/engramctl", "--endpoints", old.endpoint, "snapshot", "save", tmp_path / "snapshot.db"], check=True)
     release = new_release(password=True)
-    release.apply({"apiVersion": "v1", "kind": "PersistentVolumeClaim", "metadata": {"name": "snapshots"},
-                   "spec": {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "1Gi"}}}})
+    claim(release, "snapshots")
     (release.volume("snapshots") / "snapshot.db").write_bytes((tmp_path / "snapshot.db").read_bytes())
     release.values |= SNAPSHOT_VALUES
     install(release, 1)

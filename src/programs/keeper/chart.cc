@@ -66,7 +66,7 @@ int RunChartBackups(const Invocation& invocation) {
   const absl::StatusOr<ops::ChartBackups> found = looking.get();
   if (!found.ok()) return FailForPod(found.status());
   if (found->kind == ops::ChartBackups::kExist) {
-    Emit(fmt::format("until {}\n", base::Rfc3339(found->end, 0)));
+    Emit(fmt::format("until {} {}\n", base::Rfc3339(found->end, 0), found->revision));
   } else {
     Emit(found->kind == ops::ChartBackups::kLive ? "live\n" : "none\n");
   }

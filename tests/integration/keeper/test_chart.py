@@ -169,8 +169,8 @@ def test_the_backups_end_after_the_last_write_of_any_timeline(site: Site) -> Non
         await_stored(pod, "a/1", value)
         pod.stop()
         pod.new_volume()
-        end = datetime.fromisoformat(pod.ok("chart", "backups").out.removeprefix("until ").strip())
-        assert before <= end.timestamp() <= time.time() + 1
+        word, end, last = pod.ok("chart", "backups").out.split()
+        assert (word, last) == ("until", revision) and before <= datetime.fromisoformat(end).timestamp() <= time.time() + 1
         return int(revision)
 
     pod = site.running_pod()

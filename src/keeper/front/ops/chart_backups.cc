@@ -4,10 +4,12 @@
 
 #include <algorithm>
 #include <chrono>
+#include <map>
 
 #include "agent/keepers.h"
 #include "base/status.h"
 #include "catalog/coverage.h"
+#include "catalog/windows.h"
 #include "ops/backups.h"
 #include "repository/keyring.h"
 #include "repository/kit_record.h"
@@ -71,13 +73,21 @@ bool IsReadableSnapshot(const Backups& backups, const catalog::Object& object) {
          (object.recipients->empty() || std::ranges::any_of(*object.recipients, has_identity));
 }
 
-catalog::Time EndOfBackups(const catalog::Inventory& inventory) {
+ChartBackups EndOfBackups(const catalog::Inventory& inventory) {
   catalog::Time end{0};
+  std::map<catalog::Timeline, int64_t> last_revisions;
   for (const catalog::Object& object : inventory.objects) {
-    if (object.kind == catalog::Kind::kFull || object.kind == catalog::Kind::kSegment)
-      end = std::max(end, object.last_seen.to);
+    if (object.kind != catalog::Kind::kFull && object.kind != catalog::Kind::kSegment) continue;
+    end = std::max(end, object.last_seen.to);
+    last_revisions[object.timeline] =
+        std::max(last_revisions[object.timeline], object.last_revision);
   }
-  return std::chrono::ceil<std::chrono::seconds>(end);
+  ChartBackups found{.kind = ChartBackups::kExist,
+                     .end = std::chrono::ceil<std::chrono::seconds>(end)};
+  for (const catalog::Timeline& timeline : catalog::TimelinesOf(inventory)) {
+    if (last_revisions.contains(timeline)) found.revision = last_revisions[timeline];
+  }
+  return found;
 }
 
 // Also one of which only a delete marker is left.
@@ -115,7 +125,7 @@ absl::StatusOr<ChartBackups> FindChartBackups(const Context& context) {
   if (std::ranges::any_of(backups.inventory().objects, [&](const catalog::Object& object) {
         return IsReadableSnapshot(backups, object);
       })) {
-    return ChartBackups{ChartBackups::kExist, EndOfBackups(backups.inventory())};
+    return EndOfBackups(backups.inventory());
   }
   ASSIGN_OR_RETURN(const bool began, HasAnyTimeline(context, backups));
   if (!began) return ChartBackups{ChartBackups::kNone};

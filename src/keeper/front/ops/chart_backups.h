@@ -16,6 +16,7 @@ struct ChartBackups {
   };
   Kind kind = kNone;
   catalog::Time end{0};  // kExist: a whole second, after which no timeline has a state
+  int64_t revision = 0;  // kExist: the last one of the newest timeline that has backups
 };
 
 // Writes nothing. Requires a signing key.

@@ -211,6 +211,9 @@ absl::Status Pod::Watch(member::Member& member) {
   if (has_let_go_ || (clock_.Monotonic() < next_look_ && !has_news)) return absl::OkStatus();
 
   facts.around = ReadRelease();
+  if (facts.leader == 0 && !may_campaign_ && facts.around.record.ok() &&
+      !facts.around.record->has_value())
+    facts.backups = release_.FindBackups();
   if (facts.leader == 0 && MayCampaign(names(), facts)) may_campaign_ = true;
   Surroundings around = std::move(facts.around);
   const bool shrinks = std::ranges::any_of(
@@ -225,6 +228,7 @@ absl::Status Pod::Watch(member::Member& member) {
   }
   facts.own.is_stopping = is_stopping;
   facts.around = std::move(around);
+  facts.backups = asked_for.backups;
   facts.leader = LivingLeader(facts);
   if (leads && (has_news || clock_.Monotonic() >= next_position_)) {
     facts.position = member.status().last_write_index;

@@ -6,6 +6,7 @@
 #include <algorithm>
 #include <future>
 #include <map>
+#include <sstream>
 #include <utility>
 #include <vector>
 
@@ -63,10 +64,12 @@ class RealRelease final : public Release {
     ASSIGN_OR_RETURN(const std::string line, Run({"engram-keeper", "chart", "backups"}));
     if (line == "none") return Backups{Backups::kNone};
     if (line == "live") return Backups{Backups::kLive};
-    if (constexpr std::string_view kUntil = "until "; line.starts_with(kUntil)) {
-      if (const auto end = base::ParseRfc3339(line.substr(kUntil.size())))
-        return Backups{Backups::kExist, *end};
-    }
+    std::string word, end;
+    int64_t revision = 0;
+    std::istringstream(line) >> word >> end >> revision;
+    if (const auto time = base::ParseRfc3339(end);
+        word == "until" && time.has_value() && revision > 0)
+      return Backups{Backups::kExist, *time, revision};
     return absl::InternalError("'engram-keeper chart backups' has printed something unknown");
   }
 

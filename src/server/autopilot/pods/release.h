@@ -22,6 +22,7 @@ struct Backups {
   };
   Kind kind = kNone;
   base::Duration end{};  // kExist: they have nothing from after this wall time
+  int64_t revision = 0;  // kExist: the last one of their current timeline
 };
 
 class Release {

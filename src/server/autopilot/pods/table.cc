@@ -78,6 +78,14 @@ std::optional<std::string> Unread(const Names& names, const Surroundings& around
                      base::Message(around.replicas.status()));
 }
 
+std::optional<std::string> DoubtOfBackups(const absl::StatusOr<Backups>& backups) {
+  if (!backups.ok())
+    return fmt::format("the backups cannot be read: {}", base::Message(backups.status()));
+  if (backups->kind != Backups::kLive) return std::nullopt;
+  return "another running cluster backs up under this release's name. Stop it, or make this "
+         "release's Secret with another --name. One that was killed counts for a few minutes";
+}
+
 // Raft's order of logs. Among equals, the lowest ordinal is the best.
 auto Rank(int ordinal, const PodState& state) {
   return std::tuple(state.last_term, state.last_index, -ordinal);
@@ -147,14 +155,8 @@ StartDecision DecideGoingBack(const Names& names, const StartFacts& facts) {
 // No pod has data, and this is pod 0.
 StartDecision DecideOrigin(const Names& names, const StartFacts& facts) {
   if (!facts.backups.has_value()) return {.step = StartStep::kFindBackups};
-  if (!facts.backups->ok())
-    return WaitToStart("the backups cannot be read: {}", base::Message(facts.backups->status()));
+  if (auto doubt = DoubtOfBackups(*facts.backups)) return {.reason = *std::move(doubt)};
   const Backups::Kind backups = (*facts.backups)->kind;
-  if (backups == Backups::kLive) {
-    return WaitToStart(
-        "another running cluster backs up under this release's name. Stop it, or make this "
-        "release's Secret with another --name. One that was killed counts for a few minutes");
-  }
   if (NamesAPoint(facts.restore)) return DecideGoingBack(names, facts);
   if (backups == Backups::kExist) {
     if (facts.restore == kRestoreLatest) return {.step = StartStep::kRestore};
@@ -211,11 +213,11 @@ std::optional<std::string> Moved(const Names& names, const MemberFacts& facts) {
       fmt::join(own->peer_urls, ","), names.PeerUrl(names.ordinal));
 }
 
-// Whether the record shows that no pod's log may lead. Requires that every peer has responded.
-bool AreOldCopies(const Names& names, const MemberFacts& facts) {
+// Requires that every peer has responded.
+bool NoLogMayLead(const Names& names, const MemberFacts& facts) {
   const Record* const record = facts.around.known_record();
-  return record != nullptr && !MayCampaign(names, facts) &&
-         std::ranges::all_of(facts.around.peers, [&](const auto& peer) {
+  if (MayCampaign(names, facts) || !facts.around.record.ok()) return false;
+  return record == nullptr || std::ranges::all_of(facts.around.peers, [&](const auto& peer) {
            return peer.second->cluster_id != record->cluster_id ||
                   peer.second->last_index < record->position;
          });
@@ -244,7 +246,7 @@ RunDecision DecideWithoutLeader(const Names& names, const MemberFacts& facts) {
     }
     if (peer->second->holding != Holding::kFiles) ++gone;
   }
-  if (voters.size() - gone > voters.size() / 2 && !AreOldCopies(names, facts))
+  if (voters.size() - gone > voters.size() / 2 && !NoLogMayLead(names, facts))
     return WaitToRun(Unread(names, facts.around).value_or("the members have no leader yet"));
 
   auto best = Rank(names.ordinal, facts.own);
@@ -264,8 +266,13 @@ RunDecision DecideWithoutLeader(const Names& names, const MemberFacts& facts) {
         "the pods have the data of different clusters, and there is no record. Delete the claims "
         "and the pods of those that are out of date");
   }
-  if (record == nullptr) return {.step = RunStep::kUpdateRecord};  // for the annotation
   const auto [term, index, lowest] = best;
+  if (record == nullptr) {
+    if (auto doubt = DoubtOfBackups(facts.backups)) return WaitToRun(*std::move(doubt));
+    // Only the newest log can be compared with the backups for all.
+    if (-lowest == names.ordinal) return {.step = RunStep::kUpdateRecord};
+    return WaitToRun("there is no record yet; see the log of " + names.Pod(-lowest));
+  }
   const bool is_behind = index < record->position;
   const bool is_named = record->survivor == SurvivorName(names, names.ordinal, true) ||
                         record->survivor == SurvivorName(names, names.ordinal, is_behind);
@@ -363,6 +370,9 @@ Record RecordAfter(Record record, const Names& names, const MemberFacts& facts) 
     record.position = 0;
     record.members.clear();  // its log may lack an addition, whose member is then never removed
   }
+  // Volumes may return without their record, as after the loss of a namespace.
+  if (record.version.empty() && facts.backups.ok() && facts.backups->kind == Backups::kExist)
+    record.position = facts.own.last_index + (facts.revision < facts.backups->revision ? 1 : 0);
   record.position = std::max(record.position, facts.position);
   return Updated(std::move(record), names, facts.own.cluster_id, *facts.view);
 }
@@ -409,7 +419,8 @@ bool SeemsLeftOut(const MemberFacts& facts) {
 bool MayCampaign(const Names& names, const MemberFacts& facts) {
   if (facts.has_served_in_this_pod) return true;
   const Record* const record = facts.around.known_record();
-  if (record == nullptr) return facts.around.record.ok();
+  if (record == nullptr)
+    return facts.around.record.ok() && facts.backups.ok() && facts.backups->kind == Backups::kNone;
   if (facts.around.RecordSupersedes(facts.own.cluster_id, facts.epoch)) return false;
   return HasGoneOnAlone(*record, facts) ||
          (facts.own.last_index >= record->position && !Unlisted(names, facts).has_value());

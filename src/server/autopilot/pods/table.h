@@ -71,6 +71,8 @@ struct MemberFacts {
   std::optional<uint64_t> epoch;        // of its volume
   int64_t revision = 0;
   uint64_t position = 0;  // for the record, if that is due
+  // Read only where there is no record, and the member may not campaign yet.
+  absl::StatusOr<Backups> backups = Backups();
 };
 enum class RunStep : uint8_t {
   kGoOn,

@@ -340,6 +340,30 @@ TEST(PodTable, OldCopiesNameTheChoicesOnlyIfNoPodHasNewerData) {
   EXPECT_EQ(RecordAfter(Ahead(), names, facts).position, 20);
 }
 
+TEST(PodTable, VolumesWithoutARecordMustReachTheBackups) {
+  const Names names = NamesOf(0);
+  MemberFacts facts{
+      .own = Running(0, false),
+      .view = Voters(3),
+      .around = {3, std::optional<Record>(), {{1, Running(1, false)}, {2, Running(2, false)}}},
+      .revision = 7};
+  for (const auto& doubt : std::vector<absl::StatusOr<Backups>>{Down(), Backups{Backups::kLive}}) {
+    facts.backups = doubt;
+    EXPECT_FALSE(MayCampaign(names, facts));
+    EXPECT_EQ(DecideRun(names, facts).step, RunStep::kWait);
+  }
+  for (const int64_t backed_up : {7, 8}) {
+    facts.backups = Backups{.kind = Backups::kExist, .revision = backed_up};
+    EXPECT_FALSE(MayCampaign(names, facts));
+    EXPECT_EQ(DecideRun(names, facts).step, RunStep::kUpdateRecord);
+    MemberFacts later = facts;
+    later.around.record = RecordAfter({}, names, facts);
+    EXPECT_EQ(MayCampaign(names, later), backed_up == 7);
+  }
+  facts.around.peers[2]->last_index = 6;
+  EXPECT_THAT(DecideRun(names, facts).reason, HasSubstr("see the log of kv-2"));
+}
+
 TEST(PodTable, ASurvivorSupersedesEveryEarlierVolume) {
   const Names names = NamesOf(0);
   MemberFacts facts{
