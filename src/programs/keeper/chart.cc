@@ -66,7 +66,8 @@ int RunChartBackups(const Invocation& invocation) {
   const absl::StatusOr<ops::ChartBackups> found = looking.get();
   if (!found.ok()) return FailForPod(found.status());
   if (found->kind == ops::ChartBackups::kExist) {
-    Emit(fmt::format("until {} {}\n", base::Rfc3339(found->end, 0), found->revision));
+    Emit(fmt::format("until {} {} {}\n", base::Rfc3339(found->end, 0), found->revision,
+                     found->auth_revision));
   } else {
     Emit(found->kind == ops::ChartBackups::kLive ? "live\n" : "none\n");
   }

@@ -165,12 +165,16 @@ def test_a_deleted_namespace_comes_back_with_its_data_and_users(site: Site) -> N
 def test_the_backups_end_after_the_last_write_of_any_timeline(site: Site) -> None:
     def write_and_stop(value: str) -> int:
         before = time.time()
+        pod.member.ok("/v3/auth/role/add", {"name": value})
+        expected_auth_revision = pod.member.ok("/v3/auth/status", {})["authRevision"]
         revision = pod.member.put("a/1", value)["header"]["revision"]
         await_stored(pod, "a/1", value)
+        pod.ok("backup")
         pod.stop()
         pod.new_volume()
-        word, end, last = pod.ok("chart", "backups").out.split()
-        assert (word, last) == ("until", revision) and before <= datetime.fromisoformat(end).timestamp() <= time.time() + 1
+        word, end, last, auth_revision = pod.ok("chart", "backups").out.split()
+        assert (word, last, auth_revision) == ("until", revision, expected_auth_revision)
+        assert before <= datetime.fromisoformat(end).timestamp() <= time.time() + 1
         return int(revision)
 
     pod = site.running_pod()

@@ -75,18 +75,20 @@ bool IsReadableSnapshot(const Backups& backups, const catalog::Object& object) {
 
 ChartBackups EndOfBackups(const catalog::Inventory& inventory) {
   catalog::Time end{0};
-  std::map<catalog::Timeline, int64_t> last_revisions;
+  std::map<catalog::Timeline, ChartBackups> timelines;
   for (const catalog::Object& object : inventory.objects) {
     if (object.kind != catalog::Kind::kFull && object.kind != catalog::Kind::kSegment) continue;
     end = std::max(end, object.last_seen.to);
-    last_revisions[object.timeline] =
-        std::max(last_revisions[object.timeline], object.last_revision);
+    ChartBackups& last = timelines[object.timeline];
+    last.revision = std::max(last.revision, object.last_revision);
+    last.auth_revision = std::max(last.auth_revision, object.rights / 2);  // see capture::RightsOf
   }
-  ChartBackups found{.kind = ChartBackups::kExist,
-                     .end = std::chrono::ceil<std::chrono::seconds>(end)};
+  ChartBackups found;
   for (const catalog::Timeline& timeline : catalog::TimelinesOf(inventory)) {
-    if (last_revisions.contains(timeline)) found.revision = last_revisions[timeline];
+    if (timelines.contains(timeline)) found = timelines[timeline];
   }
+  found.kind = ChartBackups::kExist;
+  found.end = std::chrono::ceil<std::chrono::seconds>(end);
   return found;
 }
 

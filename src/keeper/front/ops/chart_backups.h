@@ -15,8 +15,9 @@ struct ChartBackups {
     kExist,  // there is a snapshot that these keys trust and decrypt
   };
   Kind kind = kNone;
-  catalog::Time end{0};  // kExist: a whole second, after which no timeline has a state
-  int64_t revision = 0;  // kExist: the last one of the newest timeline that has backups
+  catalog::Time end{0};        // kExist: a whole second, after which no timeline has a state
+  int64_t revision = 0;        // kExist: the last one of the newest timeline that has backups
+  uint64_t auth_revision = 0;  // the same; 0: unknown
 };
 
 // Writes nothing. Requires a signing key.

@@ -4,6 +4,7 @@
 #include <set>
 #include <utility>
 
+#include "auth/policy.h"
 #include "base/bytes.h"
 #include "base/log.h"
 #include "base/status.h"
@@ -32,7 +33,8 @@ MemberFacts Pod::FactsOf(member::Member& member) const {
   MemberFacts facts{.leader = member.leader(),
                     .view = member.membership(),
                     .restore = options_.restore,
-                    .revision = member.store().current_revision()};
+                    .revision = member.store().current_revision(),
+                    .auth_revision = std::max<uint64_t>(member.auth().policy()->revision, 1)};
   facts.own = {.holding = Holding::kMember,
                .cluster_id = member.cluster_id(),
                .member_id = member.id(),

@@ -66,10 +66,11 @@ class RealRelease final : public Release {
     if (line == "live") return Backups{Backups::kLive};
     std::string word, end;
     int64_t revision = 0;
-    std::istringstream(line) >> word >> end >> revision;
+    uint64_t auth_revision = 0;
+    std::istringstream(line) >> word >> end >> revision >> auth_revision;
     if (const auto time = base::ParseRfc3339(end);
         word == "until" && time.has_value() && revision > 0)
-      return Backups{Backups::kExist, *time, revision};
+      return Backups{Backups::kExist, *time, revision, auth_revision};
     return absl::InternalError("'engram-keeper chart backups' has printed something unknown");
   }
 

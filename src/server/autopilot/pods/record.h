@@ -37,7 +37,7 @@ struct Admission {
   std::string pod_uid;  // the last pod that has served from it. Empty: it is to begin that epoch
 };
 std::string EncodeAdmission(const Admission& admission);
-// Damage gives one that proves nothing.
+// Damage gives epoch 0 and no pod, so the record decides.
 Admission DecodeAdmission(const std::string& text);
 
 // What a member with a quorum makes of `record`, which is empty or names its cluster.

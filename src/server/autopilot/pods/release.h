@@ -21,8 +21,9 @@ struct Backups {
     kLive,  // another cluster runs, and backs up under this release's name
   };
   Kind kind = kNone;
-  base::Duration end{};  // kExist: they have nothing from after this wall time
-  int64_t revision = 0;  // kExist: the last one of their current timeline
+  base::Duration end{};        // kExist: they have nothing from after this wall time
+  int64_t revision = 0;        // kExist: the last one of their current timeline
+  uint64_t auth_revision = 0;  // the same
 };
 
 class Release {

@@ -371,8 +371,11 @@ Record RecordAfter(Record record, const Names& names, const MemberFacts& facts) 
     record.members.clear();  // its log may lack an addition, whose member is then never removed
   }
   // Volumes may return without their record, as after the loss of a namespace.
-  if (record.version.empty() && facts.backups.ok() && facts.backups->kind == Backups::kExist)
-    record.position = facts.own.last_index + (facts.revision < facts.backups->revision ? 1 : 0);
+  if (record.version.empty() && facts.backups.ok() && facts.backups->kind == Backups::kExist) {
+    const bool is_behind = facts.revision < facts.backups->revision ||
+                           facts.auth_revision < facts.backups->auth_revision;
+    record.position = facts.own.last_index + (is_behind ? 1 : 0);
+  }
   record.position = std::max(record.position, facts.position);
   return Updated(std::move(record), names, facts.own.cluster_id, *facts.view);
 }

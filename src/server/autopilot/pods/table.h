@@ -70,6 +70,7 @@ struct MemberFacts {
   bool has_served_in_this_pod = false;  // so nobody has changed its volume since
   std::optional<uint64_t> epoch;        // of its volume
   int64_t revision = 0;
+  uint64_t auth_revision = 1;
   uint64_t position = 0;  // for the record, if that is due
   // Read only where there is no record, and the member may not campaign yet.
   absl::StatusOr<Backups> backups = Backups();

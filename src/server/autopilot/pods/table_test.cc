@@ -360,6 +360,11 @@ TEST(PodTable, VolumesWithoutARecordMustReachTheBackups) {
     later.around.record = RecordAfter({}, names, facts);
     EXPECT_EQ(MayCampaign(names, later), backed_up == 7);
   }
+  facts.backups = Backups{.kind = Backups::kExist, .revision = 7, .auth_revision = 2};
+  EXPECT_GT(RecordAfter({}, names, facts).position, facts.own.last_index)
+      << "it lacks a change of users";
+  facts.auth_revision = 2;
+  EXPECT_EQ(RecordAfter({}, names, facts).position, facts.own.last_index);
   facts.around.peers[2]->last_index = 6;
   EXPECT_THAT(DecideRun(names, facts).reason, HasSubstr("see the log of kv-2"));
 }
