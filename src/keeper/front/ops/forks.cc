@@ -60,8 +60,11 @@ std::vector<catalog::Timeline> TimelinesBeside(const catalog::Inventory& invento
     if (*other == current || other->cluster_id != current.cluster_id) continue;
     const catalog::Timetable own(inventory, current);
     const std::optional<catalog::Time> end = catalog::Timetable(inventory, *other).end();
-    if (end && own.begin() && *end > *own.begin() + catalog::kClocksApart &&
-        *end + kCloneCompetesFor > own.end().value_or(*end) &&
+    if (!end || !own.begin()) continue;
+    // Times show no overlap that is shorter than clocks may differ by; a keeper's record does.
+    const bool overlaps = catalog::OutlivedBy(inventory, current).contains(other->Name()) ||
+                          *end > *own.begin() + catalog::kClocksApart;
+    if (overlaps && *end + kCloneCompetesFor > own.end().value_or(*end) &&
         capture::HaveSameMembers(agent::MarkOf(inventory, *other),
                                  agent::MarkOf(inventory, current))) {
       beside.push_back(*other);
