@@ -107,6 +107,7 @@ void ReadAhead::Work() {
         Deadline::ForBytes(clock_, held_bytes_).at - Deadline::ForBytes(clock_, 0).at;
     lock.unlock();
 
+    const Deadline reader = Deadline::In(clock_, request.timeout);
     std::string bytes;
     bytes.reserve(request.bytes);
     vault::StringSink sink(&bytes, request.bytes);
@@ -117,8 +118,9 @@ void ReadAhead::Work() {
     lock.lock();
     --running_;
     // A store that has responded may limit its rate, and then the requests use up each other's
-    // attempts.
-    if (absl::IsUnavailable(got) && !alone && (successes_ > 0 || width_ == 1)) {
+    // attempts. One that has hung for the reader's whole time is not tried again.
+    if (absl::IsUnavailable(got) && !alone && (successes_ > 0 || width_ == 1) &&
+        clock_.Monotonic() < reader.at) {
       width_ = 1;
       successes_ = 0;
       queue_.push_front(index);

@@ -16,12 +16,14 @@ class CountingStore final : public Decorator {
   absl::Status Get(std::string_view name, uint64_t offset, uint64_t length, vault::Sink& sink,
                    const Deadline& deadline) override {
     ++gets;
+    std::this_thread::sleep_for(takes.load());
     return down ? absl::UnavailableError("down")
                 : inner().Get(name, offset, length, sink, deadline);
   }
 
   std::atomic<uint64_t> gets = 0;
   std::atomic<bool> down = false;
+  std::atomic<base::Duration> takes = base::Duration(0);
 };
 
 class ReadAheadTest : public testing::Test {
@@ -100,6 +102,24 @@ TEST_F(ReadAheadTest, AFailureIsReportedOnceAndNotRemembered) {
   EXPECT_EQ(store_->gets, 1);
   store_->down = false;
   EXPECT_THAT(Read(ahead_, "a"), base::IsOkAndHolds("x"));
+}
+
+TEST_F(ReadAheadTest, AFailureAfterASuccessIsRepeatedAloneUnlessItTookTheReadersTime) {
+  Put("a", "x");
+  for (const bool hangs : {false, true}) {
+    ReadAhead view(store_, base::SystemClock());
+    store_->down = false;
+    view.ExpectObject("a", 1);
+    ASSERT_OK(Read(view, "a"));
+
+    store_->gets = 0;
+    store_->down = true;
+    store_->takes = std::chrono::milliseconds(hangs ? 20 : 0);
+    view.ExpectObject("b", 1);
+    EXPECT_THAT(view.Stat("b", hangs ? Deadline::In(base::SystemClock(), store_->takes) : Later()),
+                base::StatusIs(absl::StatusCode::kUnavailable));
+    EXPECT_EQ(store_->gets, hangs ? 1 : 2);
+  }
 }
 
 TEST_F(ReadAheadTest, WrongExpectationsChangeNoResult) {
