@@ -9,6 +9,7 @@
 #include "base/files.h"
 #include "base/log.h"
 #include "base/status.h"
+#include "bolt/damage.h"
 #include "commands.h"
 #include "print.h"
 #include "snapshot/inspect.h"
@@ -72,6 +73,9 @@ constexpr FlagSpec kRestoreFlags[] = {
      .type = FlagType::kBool,
      .help = "restore without comparing the file's SHA-256 (needed for a file copied from a data "
              "directory)"},
+    {.name = "accept-damage",
+     .type = FlagType::kBool,
+     .help = "restore pages that do not match their checksums, with their wrong values"},
     {.name = "initial-memory-map-size",
      .type = FlagType::kUint,
      .default_value = "10737418240",
@@ -156,6 +160,7 @@ int RunRestore(const Invocation& invocation) {
                          .initial_advertise_peer_urls = flags.String("initial-advertise-peer-urls"),
                          .initial_cluster_token = flags.String("initial-cluster-token"),
                          .skip_hash_check = flags.Bool("skip-hash-check"),
+                         .accept_damage = flags.Bool("accept-damage"),
                          .map_reserve_bytes = flags.Uint("initial-memory-map-size"),
                          .bump_revision = flags.Uint("bump-revision"),
                          .mark_compacted = flags.Bool("mark-compacted"),
@@ -163,6 +168,12 @@ int RunRestore(const Invocation& invocation) {
                          .resolve = Resolve},
                         reporter);
   if (plan.ok()) return engramctl::kExitOk;
+  if (bolt::IsDamage(plan.status())) {
+    return FailWith(base::MakeStatus(plan.status().code(),
+                                     "{}. Restore another copy; or, to take the wrong values too, "
+                                     "add --accept-damage",
+                                     base::Message(plan.status())));
+  }
   return FailWith(plan.status());
 }
 

@@ -216,8 +216,8 @@ absl::Status Salvage(const MemberOptions& options) {
         !LosesOnlyKeysAndLeases(*previous)) {
       return absl::DataLossError(
           bolt::DamageText(db.tx->source(), db.audit, mvcc::DescribePageForLog) +
-          ". Restore a backup. 'engramutl snapshot restore --skip-hash-check' on the db file "
-          "accepts damaged values");
+          ". Restore a backup. 'engramutl snapshot restore --skip-hash-check --accept-damage' on "
+          "the db file takes its damaged values");
     }
     db = *std::move(previous);
   }

@@ -213,8 +213,8 @@ class Restorer {
       LOG_WARN("a meta page is damaged, so the file's last commit may be missing");
     if (!absl::IsDataLoss(db.status())) return db;
     if (bolt::IsDamage(db.status())) {
-      if (!options_.skip_hash_check || options_.take_snapshot) return db;
-      LOG_WARN("restoring damaged data, because of --skip-hash-check", {"error", db.status()});
+      if (!options_.accept_damage) return db;
+      LOG_WARN("restoring damaged data, because of --accept-damage", {"error", db.status()});
     }
     return open(false);  // a broken tree is refused later, in etcdutl's words
   }

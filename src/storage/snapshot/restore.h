@@ -38,6 +38,8 @@ struct RestoreOptions {
   // Also takes a file without a SHA-256, or with one that does not fit. The pages are checked in
   // any case.
   bool skip_hash_check = false;
+  // Also takes pages that do not match their checksums, if the tree is whole.
+  bool accept_damage = false;
   // The snapshot is a file of the caller's own, on the data directory's file system: it
   // is moved into place and gone afterwards, instead of copied. Needs skip_hash_check.
   bool take_snapshot = false;

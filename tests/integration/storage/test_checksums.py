@@ -294,7 +294,11 @@ def test_the_offline_tools_give_damage_no_new_checksum(member: Node, tmp_path: P
     for command in (["defrag"], ["migrate", "--target-version=3.6", "--force"]):
         refused = run("engramutl", *command, "--data-dir", member.data_dir)
         assert refused.returncode != 0 and MISMATCH in refused.stderr
-    forced = run("engramutl", "snapshot", "restore", member.db, "--skip-hash-check", "--data-dir", tmp_path / "restored")
+    restore = ("engramutl", "snapshot", "restore", member.db, "--skip-hash-check", "--data-dir", tmp_path / "restored")
+    refused = run(*restore)
+    assert refused.returncode != 0 and all(words in refused.stderr for words in (MISMATCH, "key-050", "--accept-damage"))
+    assert not (tmp_path / "restored").exists()
+    forced = run(*restore, "--accept-damage")
     assert forced.returncode == 0 and "restoring damaged data" in forced.stderr and "key-050" in forced.stderr
 
 
