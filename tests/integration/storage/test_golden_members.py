@@ -9,7 +9,6 @@ from typing import Any
 import pytest
 from engram_testing import ROOT, b64, running, unpack
 from harness.cluster import Node
-from harness.programs import release_program
 from test_checksums import REBUILT, commit, run
 from test_index_file import FULL_LOAD
 
@@ -37,11 +36,11 @@ def record(node: Node, name: str) -> None:
 
 
 @pytest.mark.parametrize("end", ["stopped", "killed"])
-@pytest.mark.parametrize("release", ["4f92a9c7", "7bbe8a13"])
+@pytest.mark.parametrize("release", ["4f92a9c7", "7bbe8a13", "0.4.0"])
 def test_it_serves_what_the_release_served(new_member: Callable[..., Node], tmp_path: Path, release: str, end: str) -> None:
     name = f"{release}-{end}"
     if os.environ.get("ENGRAM_RECORD_RELEASE") == release:
-        record(new_member(program=release_program(release, "engram"), args=ARGS), name)
+        record(new_member(args=ARGS), name)
     directory = unpack(DATA / f"{name}.tar.zst", tmp_path / "golden")
     assert (directory / "member/db-checksums").exists() and (directory / "member/db-index").exists()
     assert run("engramutl", "check", directory).returncode == 0

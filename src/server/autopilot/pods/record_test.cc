@@ -18,6 +18,9 @@ TEST(PodRecord, ReadsWhatWasStored) {
   const Record expected{0xc1, "latest", true, {{0xa, 1}, {UINT64_MAX, 10}}, "kv-1", "7", 12, 3};
   EXPECT_EQ(DecodeRecord(kStored).value_or(Record()), expected);
   EXPECT_EQ(DecodeRecord(EncodeRecord({}, expected)).value_or(Record()), expected);
+  const Admission admission = DecodeAdmission("3 0b1c-2d");
+  EXPECT_EQ(admission.epoch, 3);
+  EXPECT_EQ(admission.pod_uid, "0b1c-2d");
 }
 
 TEST(PodRecord, AnEditedOneIsNeverTakenForNone) {

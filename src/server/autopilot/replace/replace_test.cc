@@ -91,6 +91,13 @@ TEST(ClusterRecordTest, DecidesWhetherAnIsolatedEmptyMemberFounds) {
   }
 }
 
+TEST(LogPositionTest, ReadsWhatWasStored) {
+  ASSERT_OK_AND_ASSIGN(const std::string stored,
+                       base::ReadFile(base::PosixFiles(), ENGRAM_SOURCE_DIR
+                                      "/tests/data/engram/0.4.0.record.position"));
+  EXPECT_EQ(DecodeLogPosition(stored), (LogPosition{.log_id = 0xab, .index = 0x123}));
+}
+
 TEST(ClusterRecordTest, APowerCutLeavesTheOldOneOrTheNew) {
   const ClusterRecord next = RecordWith("m1", kCluster, 3);
   for (const bool keep : {false, true}) {

@@ -35,6 +35,14 @@ TEST_F(GrowthFileTest, FollowsStepsOfGrowthAndEachRefusal) {
   EXPECT_FALSE(base::Exists(files_, "/growth"));
 }
 
+TEST_F(GrowthFileTest, ReadsWhatWasStored) {
+  ASSERT_OK_AND_ASSIGN(
+      const std::string stored,
+      base::ReadFile(base::PosixFiles(), ENGRAM_SOURCE_DIR "/tests/data/engram/0.4.0.growth"));
+  files_.Put("/growth", stored);
+  EXPECT_THAT(Stored(), base::IsOkAndHolds(GrownBy(100, true)));
+}
+
 TEST_F(GrowthFileTest, ADamagedFileIsReportedAndRemoved) {
   ASSERT_OK(file_.Update(GrownBy(INT64_MAX / 2), kSavedStep));
   EXPECT_TRUE(absl::IsDataLoss(Stored().status()));
