@@ -1,3 +1,3 @@
-foreach(library capture bundle agent)
+foreach(library capture bundle imports agent)
   add_subdirectory(${library})
 endforeach()

@@ -16,9 +16,9 @@
 #include "catalog/breaks.h"
 #include "catalog/recordings.h"
 #include "client/methods.h"
+#include "maintenance/cleanup.h"
 #include "proto/rpc.pb.h"
 #include "repository/guard_names.h"
-#include "restore/cleanup.h"
 
 namespace agent {
 namespace {
@@ -245,7 +245,7 @@ absl::StatusOr<SnapshotJob::Download> SnapshotJob::DownloadFromAnyMember(
     const std::optional<catalog::Object>& previous, const Request& request) {
   const repository::Environment& env = context_.env;
   const std::string scratch = context_.PathOf(repository::kScratchName);
-  const restore::RemoveOnSignal plain_snapshot(scratch);
+  const maintenance::RemoveOnSignal plain_snapshot(scratch);
   std::optional<uint64_t> source;
   Download download;
   // After a restore or a lost host, the daemon archives nothing until it has its first snapshot.

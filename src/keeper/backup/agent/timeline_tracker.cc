@@ -13,8 +13,8 @@
 #include "catalog/timetable.h"
 #include "catalog/windows.h"
 #include "ledger/load.h"
-#include "maintenance/history_reader.h"
 #include "repository/notes.h"
+#include "restore/history_reader.h"
 
 namespace agent {
 namespace {
@@ -316,7 +316,7 @@ absl::StatusOr<std::string> TimelineTracker::EndIfForked(const repository::Repos
   // Another keeper has ended it already, and this one is about to follow.
   const std::vector<catalog::Timeline> all = catalog::TimelinesOf(stored.inventory());
   if (all.empty() || all.back() != timeline->id()) return "";
-  std::string why = maintenance::WhyForked(stored, timeline->id());
+  std::string why = restore::WhyForked(stored, timeline->id());
   if (!why.empty()) RETURN_IF_ERROR(base::Annotate(OnDiverged(*timeline, why), why));
   return why;
 }

@@ -13,7 +13,7 @@
 #include "history/histories.h"
 #include "history/records.h"
 #include "history/timelines.h"
-#include "maintenance/history_reader.h"
+#include "restore/history_reader.h"
 
 namespace history {
 namespace {
@@ -45,7 +45,7 @@ absl::Status AddVersionsWithin(const Context& context, const Backups& backups,
 
 // The newest revision up to `top` at which the snapshot is known to have the state of `earlier`.
 // 0: there is none.
-int64_t NewestSharedState(maintenance::HistoryReader& reader, const catalog::Recording& snapshot,
+int64_t NewestSharedState(restore::HistoryReader& reader, const catalog::Recording& snapshot,
                           const catalog::Timeline& earlier, int64_t top) {
   const std::vector<catalog::Recording>& recordings = reader.Listed(earlier).recordings();
   if (recordings.empty()) return 0;
@@ -128,7 +128,7 @@ absl::StatusOr<Opening> ReadOpening(const Context& context, const Backups& backu
   const catalog::Time to = times.Of(last).to;
   if (last < kFirstWriteRevision || !wanted({kFirstWriteRevision, last}, from, to)) return opening;
 
-  maintenance::HistoryReader reader(backups, fetcher);
+  restore::HistoryReader reader(backups, fetcher);
   const catalog::Recording own{{&snapshot}, snapshot.last_revision, snapshot.last_revision};
   int64_t shared = 0, newest_earlier = 0;
   for (const catalog::Timeline& one : earlier) {

@@ -9,7 +9,7 @@
 
 #include "base/bytes.h"
 #include "base/status.h"
-#include "maintenance/import.h"
+#include "imports/import.h"
 #include "ops/command_target.h"
 #include "ops/former_keys.h"
 #include "ops/kit.h"
@@ -87,8 +87,8 @@ absl::StatusOr<Backups> OpenBackups(const Context& context, Purpose purpose) {
     return Failure(kKey, fmt::format("no backup of `{}` in the stores has a signer of {}: {}",
                                      context.cluster.name, context.kit, advice));
   }
-  if (context.cluster.name.ends_with(maintenance::ImportedName(""))) {
-    maintenance::OrderImportsByTime(&backups.catalog().inventory);
+  if (context.cluster.name.ends_with(imports::ImportedName(""))) {
+    imports::OrderImportsByTime(&backups.catalog().inventory);
   }
   // This costs requests, so it is done only for `verify` or to explain an empty store.
   if (backups.catalog().logs == 0 || purpose == Purpose::kVerify) FindHiddenLogs(context, &backups);

@@ -8,7 +8,7 @@
 #include <utility>
 
 #include "base/status.h"
-#include "maintenance/import.h"
+#include "imports/import.h"
 #include "maintenance/repair.h"
 #include "maintenance/scratch.h"
 #include "ops/backups.h"
@@ -30,7 +30,7 @@ absl::Status CopyCluster(const Context& context, const CopyRequest& request, Cop
   result->failed.insert(result->failed.end(), restored.failed.begin(), restored.failed.end());
 
   config::Cluster imports = context.cluster;
-  imports.name = maintenance::ImportedName(imports.name);
+  imports.name = imports::ImportedName(imports.name);
   const auto has_imports = [&](const ledger::ReadableStore& store) {
     const auto any =
         store.store->List({.prefix = imports.name + "/", .limit = 1}, backups.Deadlines()());

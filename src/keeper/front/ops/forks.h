@@ -12,9 +12,9 @@
 #include "absl/status/statusor.h"
 #include "catalog/plan.h"
 #include "catalog/recordings.h"
-#include "maintenance/history_reader.h"
 #include "ops/backups.h"
 #include "ops/context.h"
+#include "restore/history_reader.h"
 
 namespace ops {
 
@@ -118,7 +118,7 @@ class Forks {
   const catalog::Inventory& inventory_;
   const IfTwo if_two_;
   RecordingFetcher fetcher_;
-  maintenance::HistoryReader reader_;
+  restore::HistoryReader reader_;
 };
 
 // For commands that read a range of changes: takes all but one history of each timeline out of the

@@ -6,7 +6,7 @@
 #include <utility>
 
 #include "base/status.h"
-#include "maintenance/import.h"
+#include "imports/import.h"
 #include "ops/authority.h"
 #include "ops/backups.h"
 #include "repository/keyring.h"
@@ -193,7 +193,7 @@ class FormerKeysFinder {
       all_trusted.trusted_signers.push_back(signer);
     std::set<std::vector<std::string>> lists;
     for (const std::string& name :
-         {context_.cluster.name, maintenance::ImportedName(context_.cluster.name)}) {
+         {context_.cluster.name, imports::ImportedName(context_.cluster.name)}) {
       ASSIGN_OR_RETURN(const Backups backups,
                        Backups::Open(context_.env, all_trusted, context_.cluster,
                                      {.cancelled = context_.cancelled, .stored_as = name}));

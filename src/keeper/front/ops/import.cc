@@ -11,7 +11,7 @@
 #include <utility>
 
 #include "base/status.h"
-#include "maintenance/import.h"
+#include "imports/import.h"
 #include "restore/loss.h"
 
 namespace ops {
@@ -40,7 +40,7 @@ absl::StatusOr<std::vector<std::pair<catalog::Time, std::string>>> FilesByAge(
 }  // namespace
 
 absl::StatusOr<ImportResult> Import(const Context& context, const ImportRequest& request) {
-  ImportResult result{.cluster = maintenance::ImportedName(context.cluster.name)};
+  ImportResult result{.cluster = imports::ImportedName(context.cluster.name)};
   if (result.cluster.size() > kClusterNameBytesMax ||
       context.config.FindCluster(result.cluster) != nullptr) {
     return Failure(kUsage,
@@ -55,8 +55,8 @@ absl::StatusOr<ImportResult> Import(const Context& context, const ImportRequest&
   ledger::Catalog& known = imports.catalog();
 
   for (const auto& [time, path] : files) {
-    auto imported = maintenance::ImportSnapshot(context.env, context.config, context.cluster,
-                                                known.inventory, path, time, request.timeout);
+    auto imported = imports::ImportSnapshot(context.env, context.config, context.cluster,
+                                            known.inventory, path, time, request.timeout);
     if (!imported.ok()) {
       result.failures.push_back(base::Annotate(imported.status(), path));
       const Exit exit = ExitOf(imported.status());
@@ -90,7 +90,7 @@ nlohmann::json ToJson(const ImportResult& result) {
 absl::StatusOr<int64_t> SafeRevisionAboveOwnBackups(const Context& context,
                                                     const Backups& backups) {
   const std::string& name = context.cluster.name;
-  const std::string suffix = maintenance::ImportedName("");
+  const std::string suffix = imports::ImportedName("");
   if (!name.ends_with(suffix) || name == suffix) return 0;
   const std::string owner = name.substr(0, name.size() - suffix.size());
   ASSIGN_OR_RETURN(const Backups own, backups.Read({.trust_any_signer = context.trust_any_signer,

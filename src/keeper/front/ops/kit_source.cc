@@ -12,7 +12,7 @@
 #include <utility>
 
 #include "base/status.h"
-#include "maintenance/import.h"
+#include "imports/import.h"
 #include "ops/former_keys.h"
 #include "ops/kit.h"
 #include "repository/kit_record.h"
@@ -282,7 +282,7 @@ class KitLocator {
       if (!held.ok()) {
         down.push_back(fmt::format("{}: {}", where.location, base::Message(held.status())));
       } else if (std::ranges::count(*held, name) == 0 &&
-                 std::ranges::count(*held, maintenance::ImportedName(name)) == 0) {
+                 std::ranges::count(*held, imports::ImportedName(name)) == 0) {
         empty.push_back(fmt::format("{} holds no backups of `{}`{}{}", where.location, name,
                                     held->empty() ? "" : ", only of ", fmt::join(*held, ", ")));
       }

@@ -6,7 +6,6 @@
 #include <string>
 
 #include "base/status.h"
-#include "maintenance/history_reader.h"
 #include "maintenance/prune.h"
 #include "maintenance/repair.h"
 #include "ops/backups.h"
@@ -15,6 +14,7 @@
 #include "ops/status.h"
 #include "repository/dated_records.h"
 #include "repository/setup_records.h"
+#include "restore/history_reader.h"
 #include "text/escape.h"
 #include "text/format.h"
 
@@ -82,7 +82,7 @@ absl::StatusOr<PruneResult> Prune(const Context& context, const PruneRequest& re
                                backups.stores(), backups.catalog(), request.clock_is_right);
   if (const auto& timelines = backups.inventory().timelines;
       !timelines.empty() && plan.stopped.empty()) {
-    if (const std::string why = maintenance::WhyForked(backups, timelines.back()); !why.empty()) {
+    if (const std::string why = restore::WhyForked(backups, timelines.back()); !why.empty()) {
       return Stopped(
           context,
           fmt::format("{}; run `{}`, which gives the running cluster a timeline of its own", why,

@@ -8,8 +8,8 @@
 #include <utility>
 
 #include "base/status.h"
+#include "imports/import.h"
 #include "ledger/copies.h"
-#include "maintenance/import.h"
 #include "ops/backups.h"
 #include "ops/copy.h"
 #include "repository/blocks.h"
@@ -56,7 +56,7 @@ absl::StatusOr<std::vector<catalog::Object>> ClosedObjects(const Context& contex
   add(backups.inventory());
   if (repository::OwnerOfBackups(context.cluster.name) == context.cluster.name) {
     ASSIGN_OR_RETURN(const Backups imports,
-                     backups.Read({.stored_as = maintenance::ImportedName(context.cluster.name)}));
+                     backups.Read({.stored_as = imports::ImportedName(context.cluster.name)}));
     add(imports.inventory());
   }
   const size_t elsewhere = std::erase_if(closed, [&](const catalog::Object& o) {

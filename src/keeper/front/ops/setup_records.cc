@@ -9,8 +9,8 @@
 #include "base/status.h"
 #include "config/flags.h"
 #include "config/units.h"
+#include "imports/import.h"
 #include "ledger/store_id.h"
-#include "maintenance/import.h"
 #include "ops/command_target.h"
 #include "ops/error.h"
 #include "ops/kit_source.h"
@@ -159,7 +159,7 @@ class StoreFollower {
 
 void RecordSetup(const Context& context) {
   if (!repository::MayRecord(context.env, context.config) ||
-      context.cluster.name.ends_with(maintenance::ImportedName(""))) {
+      context.cluster.name.ends_with(imports::ImportedName(""))) {
     return;
   }
   const Backups backups = Backups::Of(context.env, context.config, context.cluster);

@@ -12,7 +12,7 @@
 
 #include "base/status.h"
 #include "config/keys.h"
-#include "maintenance/import.h"
+#include "imports/import.h"
 #include "ops/error.h"
 #include "ops/host.h"
 #include "repository/store_contents.h"
@@ -122,7 +122,7 @@ absl::StatusOr<config::Config> ConfigOfStore(repository::Environment env,
 
 void AddImportsNamed(const std::string& name, config::Config* config) {
   const auto owner = std::ranges::find_if(config->clusters, [&](const config::Cluster& cluster) {
-    return maintenance::ImportedName(cluster.name) == name;
+    return imports::ImportedName(cluster.name) == name;
   });
   if (owner == config->clusters.end() || config->FindCluster(name) != nullptr) return;
   config::Cluster imports = *owner;

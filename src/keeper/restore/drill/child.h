@@ -12,7 +12,7 @@
 #include "base/clock.h"
 #include "base/files.h"
 #include "base/process.h"
-#include "restore/cleanup.h"
+#include "maintenance/cleanup.h"
 
 namespace drill {
 
@@ -45,7 +45,7 @@ class Child {
 
   const std::unique_ptr<base::Process> process_;
   const std::string log_path_;
-  std::optional<restore::KillOnSignal> on_signal_;  // while it runs
+  std::optional<maintenance::KillOnSignal> on_signal_;  // while it runs
 };
 
 // A TCP port of the loopback address that nobody listens on at the moment.

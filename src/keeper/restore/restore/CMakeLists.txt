@@ -1,2 +1,2 @@
 engram_library(
-    restore DEPS base text snapshot vault stores bundle catalog events ledger capture repository EXTERNAL nlohmann_json::nlohmann_json TEST_DEPS maintenance stores_testing test_support)
+    restore DEPS base text snapshot vault stores bundle catalog events ledger capture repository maintenance EXTERNAL nlohmann_json::nlohmann_json TEST_DEPS stores_testing test_support)

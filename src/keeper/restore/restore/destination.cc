@@ -6,7 +6,7 @@
 #include <utility>
 
 #include "base/status.h"
-#include "restore/cleanup.h"
+#include "maintenance/cleanup.h"
 
 namespace restore {
 namespace {
@@ -155,7 +155,7 @@ class Destination::WorkFolder {
   base::Files& files_;
   const std::string path_;
   const std::unique_ptr<base::File> lock_;
-  const RemoveOnSignal on_signal_;
+  const maintenance::RemoveOnSignal on_signal_;
 };
 
 Destination::Destination(base::Files& files, Directories directories)

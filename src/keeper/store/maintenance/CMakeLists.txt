@@ -1,3 +1,2 @@
 set(ENGRAM_MOSTLY_WAITS ON)
-engram_library(maintenance DEPS repository restore EXTERNAL engram_proto nlohmann_json::nlohmann_json TEST_DEPS stores_testing test_support)
-target_compile_definitions(maintenance PRIVATE ENGRAM_VERSION="${PROJECT_VERSION}")
+engram_library(maintenance DEPS repository EXTERNAL nlohmann_json::nlohmann_json TEST_DEPS stores_testing test_support)

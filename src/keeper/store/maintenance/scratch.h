@@ -7,8 +7,8 @@
 
 #include "absl/status/statusor.h"
 #include "base/files.h"
+#include "maintenance/cleanup.h"
 #include "repository/setup.h"
-#include "restore/cleanup.h"
 
 namespace maintenance {
 
@@ -36,7 +36,7 @@ class ScratchFolder {
   base::Files& files_;
   const std::string path_;
   const std::unique_ptr<base::File> lock_;  // the folder itself, locked: somebody works in it
-  const restore::RemoveOnSignal on_signal_;
+  const RemoveOnSignal on_signal_;
 };
 
 }  // namespace maintenance

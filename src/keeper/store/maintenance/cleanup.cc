@@ -1,4 +1,4 @@
-#include "restore/cleanup.h"
+#include "maintenance/cleanup.h"
 
 #include <dirent.h>
 #include <fcntl.h>
@@ -12,7 +12,7 @@
 #include <mutex>
 #include <utility>
 
-namespace restore {
+namespace maintenance {
 namespace {
 
 constexpr int kFatalSignals[] = {SIGHUP,  SIGINT,  SIGQUIT, SIGPIPE, SIGTERM, SIGALRM, SIGUSR1,
@@ -115,4 +115,4 @@ KillOnSignal::~KillOnSignal() {
   if (slot_ != nullptr) slot_->store(0);
 }
 
-}  // namespace restore
+}  // namespace maintenance

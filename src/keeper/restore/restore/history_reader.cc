@@ -1,4 +1,4 @@
-#include "maintenance/history_reader.h"
+#include "restore/history_reader.h"
 
 #include <fmt/format.h>
 
@@ -9,7 +9,7 @@
 #include "capture/examine.h"
 #include "maintenance/scratch.h"
 
-namespace maintenance {
+namespace restore {
 
 catalog::Histories& HistoryReader::Of(const catalog::Timeline& timeline) {
   return histories_.try_emplace(timeline, backups_.inventory(), timeline).first->second;
@@ -50,7 +50,8 @@ uint64_t HistoryReader::At(const catalog::Recording& recording, int64_t revision
 
 absl::StatusOr<capture::States> HistoryReader::Download(const catalog::Object& snapshot) {
   const repository::Environment env = backups_.env();
-  ASSIGN_OR_RETURN(const auto folder, ScratchFolder::Make(env, backups_.config().state_dir));
+  ASSIGN_OR_RETURN(const auto folder,
+                   maintenance::ScratchFolder::Make(env, backups_.config().state_dir));
   const std::string path = base::JoinPath(folder->path(), "snapshot");
   RETURN_IF_ERROR(fetcher_.Fetch(snapshot, [&]() -> absl::StatusOr<std::unique_ptr<vault::Sink>> {
     ASSIGN_OR_RETURN(auto file,
@@ -70,4 +71,4 @@ std::string WhyForked(const repository::Repository& backups, const catalog::Time
                      fork->revision());
 }
 
-}  // namespace maintenance
+}  // namespace restore

@@ -2,8 +2,7 @@
 //
 // The first RemoveOnSignal installs a handler for each fatal signal that is neither ignored nor
 // handled already. The handler kills the registered children, removes the registered folders and
-// lets the signal end the process. SIGKILL cannot be handled: see
-// maintenance::ScratchFolder::Sweep.
+// lets the signal end the process. SIGKILL cannot be handled: see ScratchFolder::Sweep.
 #pragma once
 
 #include <sys/types.h>
@@ -11,7 +10,7 @@
 #include <atomic>
 #include <string>
 
-namespace restore {
+namespace maintenance {
 
 class RemoveOnSignal {
  public:
@@ -37,4 +36,4 @@ class KillOnSignal {
   std::atomic<pid_t>* slot_ = nullptr;
 };
 
-}  // namespace restore
+}  // namespace maintenance

@@ -1,4 +1,4 @@
-#include "maintenance/import.h"
+#include "imports/import.h"
 
 #include <archive.h>
 #include <archive_entry.h>
@@ -27,7 +27,7 @@
 #include "repository/repository.h"
 #include "vault/stream.h"
 
-namespace maintenance {
+namespace imports {
 namespace {
 
 constexpr base::Duration kCopiedTogether = std::chrono::minutes(10);
@@ -184,7 +184,7 @@ absl::StatusOr<ImportResult> ImportSnapshot(repository::Environment env,
       return ImportResult{.object = *earlier, .is_new = false};
   }
 
-  ASSIGN_OR_RETURN(const auto scratch, ScratchFolder::Make(env, config.state_dir));
+  ASSIGN_OR_RETURN(const auto scratch, maintenance::ScratchFolder::Make(env, config.state_dir));
   const std::string plain_path = base::JoinPath(scratch->path(), "snapshot.db");
   const std::string sealed_path = base::JoinPath(scratch->path(), "sealed");
   const auto fill = [&](vault::Sink& sealing) -> absl::Status {
@@ -239,4 +239,4 @@ absl::StatusOr<ImportResult> ImportSnapshot(repository::Environment env,
   return ImportResult{.object = std::move(object)};
 }
 
-}  // namespace maintenance
+}  // namespace imports

@@ -16,7 +16,7 @@
 #include "repository/repository.h"
 #include "restore/states.h"
 
-namespace maintenance {
+namespace restore {
 
 class HistoryReader {
  public:
@@ -31,7 +31,7 @@ class HistoryReader {
 
   // 0: the recording has no digest of that revision, or it cannot be read.
   uint64_t At(const catalog::Recording& recording, int64_t revision);
-  restore::RecordedStates& segments() { return segments_; }
+  RecordedStates& segments() { return segments_; }
 
  private:
   catalog::Histories& Of(const catalog::Timeline& timeline);
@@ -39,7 +39,7 @@ class HistoryReader {
 
   const repository::Repository& backups_;
   repository::Fetcher& fetcher_;
-  restore::RecordedStates segments_;
+  RecordedStates segments_;
   std::map<catalog::Timeline, catalog::Histories> histories_;
   std::set<catalog::Timeline> compared_;
   std::map<std::string, capture::States> snapshots_;  // by name; empty: unreadable
@@ -49,4 +49,4 @@ class HistoryReader {
 // far as this reader can tell.
 std::string WhyForked(const repository::Repository& backups, const catalog::Timeline& timeline);
 
-}  // namespace maintenance
+}  // namespace restore

@@ -14,7 +14,7 @@
 #include "config/config.h"
 #include "repository/setup.h"
 
-namespace maintenance {
+namespace imports {
 
 // The name under which a cluster's imports are stored.
 std::string ImportedName(const std::string& cluster);
@@ -41,4 +41,4 @@ absl::StatusOr<ImportResult> ImportSnapshot(repository::Environment env,
                                             const std::string& path, catalog::Time taken_at,
                                             base::Duration timeout);
 
-}  // namespace maintenance
+}  // namespace imports
