@@ -12,9 +12,9 @@
 #include "base/status.h"
 #include "base/time_text.h"
 #include "bundle/needs.h"
-#include "capture/sealed_file.h"
 #include "catalog/bundles.h"
 #include "config/kubeadm.h"
+#include "depot/sealed_file.h"
 #include "text/escape.h"
 
 namespace agent {
@@ -192,8 +192,8 @@ absl::StatusOr<BundleResult> BundleJob::TakeLocked() {
   bundle::Digests setup;
   const auto seal_and_submit = [&]() -> absl::Status {
     ASSIGN_OR_RETURN(const vault::Sealed sealed,
-                     capture::SealFile(env.files, env.random, path, context_.keys.seal, fill));
-    capture::SetSealed(sealed, &object);
+                     depot::SealFile(env.files, env.random, path, context_.keys.seal, fill));
+    depot::SetSealed(sealed, &object);
     bundle::CheckOptions check{.now = now, .endpoints = context_.cluster.endpoints};
     check.value_prefixes = encryptions_();
     ASSIGN_OR_RETURN(result.report, bundle::Check(tar, check));

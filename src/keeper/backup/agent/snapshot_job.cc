@@ -12,10 +12,10 @@
 #include "base/time_text.h"
 #include "capture/membership.h"
 #include "capture/quorum.h"
-#include "capture/sealed_file.h"
 #include "catalog/breaks.h"
 #include "catalog/recordings.h"
 #include "client/methods.h"
+#include "depot/sealed_file.h"
 #include "maintenance/cleanup.h"
 #include "proto/rpc.pb.h"
 #include "repository/guard_names.h"
@@ -343,7 +343,7 @@ catalog::Object SnapshotJob::Describe(const ActiveTimeline& timeline,
       fmt::format("fulls/{:016x}-{}", object.last_revision, base::CompactUtc(full.seen.from)),
       ".db.zst");
   object.first_seen = object.last_seen = full.seen;
-  capture::SetSealed(full.sealed, &object);
+  depot::SetSealed(full.sealed, &object);
 
   object.member_id = full.member.member_id;
   object.members = full.members;

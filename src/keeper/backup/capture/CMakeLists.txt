@@ -1,3 +1,3 @@
-engram_library(capture DEPS base text client snapshot vault catalog events ledger EXTERNAL engram_proto
+engram_library(capture DEPS base text client snapshot vault catalog events ledger depot EXTERNAL engram_proto
                    TEST_DEPS test_support)
 target_link_libraries(capture PRIVATE web)

@@ -15,8 +15,8 @@
 #include "base/time_text.h"
 #include "capture/assembler.h"
 #include "capture/quorum.h"
-#include "capture/sealed_file.h"
 #include "client/methods.h"
+#include "depot/sealed_file.h"
 #include "proto/rpc.pb.h"
 
 namespace capture {
@@ -550,9 +550,9 @@ class Archiver::Session {
     vault::SealOptions seal = options_.seal;
     seal.compression_level = kSegmentCompressionLevel;
     ASSIGN_OR_RETURN(const vault::Sealed sealed,
-                     SealFile(s_.files, s_.random, path, seal,
-                              [&](vault::Sink& sink) { return sink.Write(plain); }));
-    SetSealed(sealed, object);
+                     depot::SealFile(s_.files, s_.random, path, seal,
+                                     [&](vault::Sink& sink) { return sink.Write(plain); }));
+    depot::SetSealed(sealed, object);
     return s_.sink.Segment(*object, path);
   }
 

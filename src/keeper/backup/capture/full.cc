@@ -12,10 +12,10 @@
 #include "capture/growing_file.h"
 #include "capture/pace.h"
 #include "capture/quorum.h"
-#include "capture/sealed_file.h"
 #include "client/methods.h"
 #include "client/snapshot.h"
 #include "cluster/membership.h"
+#include "depot/sealed_file.h"
 #include "proto/rpc.pb.h"
 #include "snapshot/records.h"
 
@@ -111,7 +111,7 @@ class SealingAlong {
   absl::StatusOr<vault::Sealed> Seal() {
     const auto fill = [this](vault::Sink& sink) { return vault::Copy(*plain_, sink).status(); };
     ASSIGN_OR_RETURN(vault::Sealed sealed,
-                     SealFile(files_, random_, to_, options_, fill, sync_every_bytes_));
+                     depot::SealFile(files_, random_, to_, options_, fill, sync_every_bytes_));
     if (!sealed.ends_with_its_digest) return client::DigestMismatch(sealed.plain_bytes);
     RETURN_IF_ERROR(files_.SyncDirectory(base::DirName(to_)));
     return sealed;

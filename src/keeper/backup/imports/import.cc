@@ -19,8 +19,8 @@
 #include "base/status.h"
 #include "base/time_text.h"
 #include "capture/examine.h"
-#include "capture/sealed_file.h"
 #include "depot/depot.h"
+#include "depot/sealed_file.h"
 #include "ledger/log.h"
 #include "maintenance/scratch.h"
 #include "repository/notes.h"
@@ -193,8 +193,8 @@ absl::StatusOr<ImportResult> ImportSnapshot(repository::Environment env,
     return UnpackSnapshot(path, copy);
   };
   ASSIGN_OR_RETURN(const vault::Sealed sealed,
-                   capture::SealFile(env.files, env.random, sealed_path,
-                                     vault::ForSnapshot(keys.seal, base::UsableCpus()), fill));
+                   depot::SealFile(env.files, env.random, sealed_path,
+                                   vault::ForSnapshot(keys.seal, base::UsableCpus()), fill));
   if (const catalog::Object* earlier = FindImported(known, cluster, sealed.plain_sha256))
     return ImportResult{.object = *earlier, .is_new = false};
   const auto examined = capture::Examine(
@@ -229,7 +229,7 @@ absl::StatusOr<ImportResult> ImportSnapshot(repository::Environment env,
 
   catalog::Object object =
       ImportedObject(place, *examined, taken_at, env.clock.Wall(), !keys.seal.recipients.empty());
-  capture::SetSealed(sealed, &object);
+  depot::SetSealed(sealed, &object);
   const std::string spooled_path = depot->NewPath(object.name);
   RETURN_IF_ERROR(env.files.Rename(sealed_path, spooled_path));
   RETURN_IF_ERROR(depot->Submit(object, spooled_path));

@@ -16,8 +16,8 @@
 #include "base/log.h"
 #include "base/testing.h"
 #include "base/time_text.h"
-#include "capture/sealed_file.h"
 #include "depot/depot.h"
+#include "depot/sealed_file.h"
 #include "events/segment.h"
 #include "maintenance/housekeeper.h"
 #include "maintenance/prune.h"
@@ -131,9 +131,9 @@ class World : public testing::Test, public repository::Backends {
     const std::string path = depot_->NewPath(object.name);
     ASSIGN_OR_RETURN(const repository::WriterKeys keys, repository::LoadWriterKeys(env(), config_));
     ASSIGN_OR_RETURN(const vault::Sealed sealed,
-                     capture::SealFile(*files_, random_, path, keys.seal,
-                                       [&](vault::Sink& sink) { return sink.Write(plain); }));
-    capture::SetSealed(sealed, &object);
+                     depot::SealFile(*files_, random_, path, keys.seal,
+                                     [&](vault::Sink& sink) { return sink.Write(plain); }));
+    depot::SetSealed(sealed, &object);
     RETURN_IF_ERROR(depot_->Submit(object, path));
     return depot_->WaitStored(object.name, 0, std::chrono::seconds(1));
   }

@@ -12,7 +12,7 @@
 #include "catalog/inventory.h"
 #include "vault/seal.h"
 
-namespace capture {
+namespace depot {
 
 // Seals what `fill` writes into a file at `path`, made anew, whose bytes are durable on return; its
 // name is so once the folder is synced. Errors: those of `fill`, the vault's and the disk's.
@@ -25,4 +25,4 @@ absl::StatusOr<vault::Sealed> SealFile(base::Files& files, base::Random& random,
 // Takes what is known of the sealed bytes into the facts of their object.
 void SetSealed(const vault::Sealed& sealed, catalog::Object* object);
 
-}  // namespace capture
+}  // namespace depot

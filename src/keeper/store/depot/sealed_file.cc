@@ -1,10 +1,10 @@
-#include "capture/sealed_file.h"
+#include "depot/sealed_file.h"
 
 #include "base/bulk_writer.h"
 #include "base/sha256.h"
 #include "base/status.h"
 
-namespace capture {
+namespace depot {
 namespace {
 
 class SpoolSink final : public vault::Sink {
@@ -42,4 +42,4 @@ void SetSealed(const vault::Sealed& sealed, catalog::Object* object) {
   object->recipients = sealed.recipients;
 }
 
-}  // namespace capture
+}  // namespace depot
