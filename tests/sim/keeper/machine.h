@@ -13,6 +13,7 @@
 #include <vector>
 
 #include "agent/cluster_agent.h"
+#include "bundle/take.h"
 #include "config/config.h"
 #include "model_cluster.h"
 #include "model_network.h"
@@ -53,7 +54,7 @@ class ShiftedClock final : public base::Clock {
 // No real file system has it, should anything look there.
 inline constexpr char kStateDir[] = "/simulated-machine/state";
 
-class Machine final : private repository::Backends, private repository::BundleHost {
+class Machine final : private repository::Backends, private bundle::Host {
  public:
   enum class Role {
     kKeeper,
@@ -115,7 +116,7 @@ class Machine final : private repository::Backends, private repository::BundleHo
   absl::StatusOr<std::shared_ptr<stores::Store>> OpenStore(const config::Store& store) override;
   capture::Network& network() override { return network_; }
 
-  // repository::BundleHost. Its one file is the encryption configuration of its cluster.
+  // bundle::Host. Its one file is the encryption configuration of its cluster.
   std::string host_name() const override { return name; }
   absl::StatusOr<bundle::Taken> TakeFiles(bundle::Sink sink) override;
 

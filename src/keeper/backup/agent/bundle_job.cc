@@ -12,6 +12,7 @@
 #include "base/status.h"
 #include "base/time_text.h"
 #include "bundle/needs.h"
+#include "bundle/take.h"
 #include "catalog/bundles.h"
 #include "config/kubeadm.h"
 #include "depot/sealed_file.h"

@@ -45,4 +45,13 @@ struct Taken {
 absl::StatusOr<Taken> Take(const std::vector<std::string>& paths, Sink sink,
                            const TakeLimits& limits = {});
 
+// A host other than this one: the simulator's.
+class Host {
+ public:
+  virtual ~Host() = default;
+  virtual std::string host_name() const = 0;
+  // As Take.
+  virtual absl::StatusOr<Taken> TakeFiles(Sink sink) = 0;
+};
+
 }  // namespace bundle

@@ -10,13 +10,17 @@
 #include "base/clock.h"
 #include "base/files.h"
 #include "base/random.h"
-#include "bundle/take.h"
 #include "capture/cluster.h"
 #include "config/config.h"
 #include "ledger/load.h"
 #include "vault/age_keys.h"
 #include "vault/seal.h"
 #include "vault/signing.h"
+
+// The simulator's stand-ins for the backup wing. Environment only carries them there.
+namespace bundle {
+class Host;
+}
 
 namespace repository {
 
@@ -28,22 +32,13 @@ class Backends {
   virtual capture::Network& network() = 0;
 };
 
-// A host other than this one, for bundles: the simulator's.
-class BundleHost {
- public:
-  virtual ~BundleHost() = default;
-  virtual std::string host_name() const = 0;
-  // As bundle::Take.
-  virtual absl::StatusOr<bundle::Taken> TakeFiles(bundle::Sink sink) = 0;
-};
-
 // The world outside. The references outlive whatever is given them.
 struct Environment {
   base::Files& files;
   base::Clock& clock;
   base::Random& random;  // thread-safe
   Backends* backends = nullptr;
-  BundleHost* host = nullptr;
+  bundle::Host* host = nullptr;
   // False: no thread outlives a call and nothing waits in real time; whoever owns background work
   // steps it.
   bool threads = true;
