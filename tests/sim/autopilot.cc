@@ -58,17 +58,18 @@ Autopilot::Autopilot(Cluster& cluster, Machine& machine, member::MemberOptions o
 
 absl::StatusOr<replace::StartKind> Autopilot::Prepare() {
   replace::Supervisor& supervisor = machine_.supervision.supervisor;
-  if (const auto ending = std::exchange(machine_.supervision.to_repair, std::nullopt)) {
-    absl::Status repaired = Repair();
+  if (const auto ending = std::exchange(machine_.supervision.ending, std::nullopt)) {
+    absl::Status repaired;
+    const replace::Action action = supervisor.OnEnd(*ending, [&] {
+      repaired = Repair();
+      return repaired.ok();
+    });
     if (fiber_->cancelled()) return absl::CancelledError("interrupted");
-    if (!repaired.ok() && supervisor.OnEnd(*ending) == replace::Action::kRefuse) return repaired;
+    if (action == replace::Action::kRefuse) return repaired;
   }
-  std::optional<Duration> patience;
-  if (supervisor.loss().has_value() && supervisor.awaits_repair()) patience = seconds(10);
-  ASSIGN_OR_RETURN(const auto kind,
-                   replace::PrepareStart(supervisor.loss(), others_, &options_, patience));
-  supervisor.OnPrepared();
-  return kind;
+  return supervisor.Prepare(seconds(10), [this](auto loss, auto patience) {
+    return replace::PrepareStart(loss, others_, &options_, patience);
+  });
 }
 
 absl::Status Autopilot::Repair() {

@@ -22,7 +22,7 @@ namespace sim {
 // What outlasts the starts of a member within one process of the server.
 struct Supervision {
   replace::Supervisor supervisor{replace::Policy()};
-  std::optional<replace::Ending> to_repair = std::nullopt;
+  std::optional<replace::Ending> ending = std::nullopt;  // for the fiber of the next start
 };
 
 class Autopilot {

@@ -87,9 +87,8 @@ void Machine::OnPrepared(const absl::StatusOr<replace::StartKind>& kind) {
 
 bool Machine::StartsOver(const absl::Status& error) {
   const replace::Ending ending{.fault = member::FaultOf(error), .served = process_->serves()};
-  const replace::Action action = supervision.supervisor.OnEnd(ending);
-  if (action == replace::Action::kRefuse) return false;
-  if (action == replace::Action::kRepairDb) supervision.to_repair = ending;
+  if (supervision.supervisor.Refuses(ending)) return false;
+  supervision.ending = ending;
   if (!lost_data_ && !db_changed_ && ending.fault != member::Fault::kRemoved)
     world_.Fail("{} finds a fault in intact files: {}", name_, base::Message(error));
   Crash(power_goes_at_end_ && disk_.failure_reached());

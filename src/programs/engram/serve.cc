@@ -236,12 +236,11 @@ absl::Status Server::Run() {
     if (ending.fault == member::Fault::kDamagedDb || ending.fault == member::Fault::kWrongDb)
       damage_->Note(DamageRecord::kDb);
     parts_->removed = true;  // it completes no call
-    Action action = supervisor_.OnEnd(ending);
-    if (action == Action::kRepairDb) {
+    const Action action = supervisor_.OnEnd(ending, [&] {
       ended = Repair(ended);
-      if (interrupted_.is_set()) return ended;
-      if (!ended.ok()) action = supervisor_.OnEnd(ending);
-    }
+      return ended.ok();
+    });
+    if (interrupted_.is_set()) return ended;
     if (action == Action::kRefuse) return Refuse(ended, loss);
     if (ending.fault == member::Fault::kDisputedDb) {
       LOG_WARN("autopilot restarts the member to check a db that it has received",
@@ -445,14 +444,13 @@ absl::StatusOr<bool> Server::PrepareReplacement() {
   opening_member_ = true;  // this too waits for the lock of the db file
   const absl::Cleanup opened = [this] { opening_member_ = false; };
   if (interrupted_.is_set()) return absl::CancelledError("interrupted");
-  std::optional<base::Duration> patience;
-  if (supervisor_.loss().has_value() && supervisor_.awaits_repair()) {
-    patience = std::max(repairs_.PauseAt(base::SystemClock().Monotonic()),
-                        kRepairRetryElections * p.member_options->election_timeout());
-  }
-  ASSIGN_OR_RETURN(const replace::StartKind kind,
-                   p.replacement->Prepare(supervisor_.loss(), patience, &*p.member_options));
-  supervisor_.OnPrepared();
+  const base::Duration repair_pause =
+      std::max(repairs_.PauseAt(base::SystemClock().Monotonic()),
+               kRepairRetryElections * p.member_options->election_timeout());
+  const auto prepare = [&p](auto loss, auto patience) {
+    return p.replacement->Prepare(loss, patience, &*p.member_options);
+  };
+  ASSIGN_OR_RETURN(const replace::StartKind kind, supervisor_.Prepare(repair_pause, prepare));
   return kind == replace::StartKind::kJoin;
 }
 

@@ -257,7 +257,9 @@ void PodMachine::Supervise() {
         outside_.record->cluster_id != process_->member().cluster_id()) {
       world_.Note(Count::kRetirements);
     }
-    const replace::Action action = container_->supervisor.OnEnd({.fault = fault, .served = served});
+    // No db is damaged here, so the wish for a repair fails the run.
+    const replace::Action action =
+        container_->supervisor.OnEnd({.fault = fault, .served = served}, [] { return true; });
     if (action == replace::Action::kRepairDb || (!fault.has_value() && !process_->fatal().ok()))
       return world_.Fail("{} fails on a healthy disk: {}", name(), base::Message(ended));
     CloseMember();
@@ -278,10 +280,11 @@ absl::Status PodMachine::StartMember() {
   process_->Prepare(std::move(given));
   member::MemberOptions& options = process_->options();
   const bool has_log = wal::HasLog(disk(), member::PathsOf(options).wal_dir).value_or(false);
-  ASSIGN_OR_RETURN(const replace::StartKind kind,
-                   c.pod.PrepareStart(c.supervisor.loss(), std::nullopt, c.others, &options));
+  const auto prepare = [&](auto loss, auto patience) {
+    return c.pod.PrepareStart(loss, patience, c.others, &options);
+  };
+  ASSIGN_OR_RETURN(const replace::StartKind kind, c.supervisor.Prepare(seconds(10), prepare));
   RETURN_IF_ERROR(c.release.Pause(world_.Between({}, milliseconds(20))));
-  c.supervisor.OnPrepared();
   options.checks_db_at_start = has_log && kind != replace::StartKind::kJoin;
   options.confirms_db_copies = options.reopens_on_disputed_db = true;
 

@@ -30,13 +30,18 @@ Action Next(const Ending& ending, const Policy& policy, const Attempts& attempts
   return Action::kRefuse;
 }
 
-Action Supervisor::OnEnd(const Ending& ending) {
-  const Action action = Next(ending, policy_, attempts_);
-  if (action == Action::kRefuse) return action;
+bool Supervisor::Refuses(const Ending& ending) const {
+  return Next(ending, policy_, attempts_) == Action::kRefuse;
+}
+
+Action Supervisor::OnEnd(const Ending& ending, absl::FunctionRef<bool()> repair) {
+  Action action = Next(ending, policy_, attempts_);
   if (action == Action::kRepairDb) {
     attempts_ = {.repaired = true};
-    return action;
+    if (repair()) return action;
+    action = Next(ending, policy_, attempts_);
   }
+  if (action == Action::kRefuse) return action;
   if (action == Action::kReplace) {
     loss_ = Cause::kDamaged;
     if (ending.fault == Fault::kLostLog) loss_ = Cause::kLostLog;
@@ -45,6 +50,14 @@ Action Supervisor::OnEnd(const Ending& ending) {
   awaits_repair_ = attempts_.repaired && loss_ == Cause::kDamaged;
   attempts_ = {.restarts = attempts_.restarts + 1};
   return action;
+}
+
+absl::StatusOr<StartKind> Supervisor::Prepare(base::Duration repair_pause, PrepareStep prepare) {
+  std::optional<base::Duration> patience;
+  if (loss_.has_value() && awaits_repair_) patience = repair_pause;
+  absl::StatusOr<StartKind> kind = prepare(loss_, patience);
+  if (kind.ok()) loss_.reset();
+  return kind;
 }
 
 }  // namespace replace

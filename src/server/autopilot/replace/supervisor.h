@@ -1,13 +1,17 @@
 // What follows when a member does not start, or must stop: the one place that chooses between a
-// repair, a replacement and an exit. The server and the simulator both run it. Plain values; the
+// repair, a replacement and an exit. The server and the simulators all run it. One thread; the
 // table is in docs/internals/member.md.
 #pragma once
 
 #include <cstdint>
 #include <optional>
 
+#include "absl/functional/function_ref.h"
+#include "absl/status/statusor.h"
+#include "base/clock.h"
 #include "member/fault.h"
 #include "replace/journal.h"
+#include "replace/replace.h"
 
 namespace replace {
 
@@ -37,18 +41,29 @@ enum class Action : uint8_t {
 };
 Action Next(const Ending& ending, const Policy& policy, const Attempts& attempts);
 
-// Counts the attempts of one process.
+// Leads one process from each end of its member to the next start, and counts the attempts. The
+// caller supplies the steps, which may block.
 class Supervisor {
  public:
+  // As PrepareStart.
+  using PrepareStep = absl::FunctionRef<absl::StatusOr<StartKind>(
+      std::optional<Cause> loss, std::optional<base::Duration> patience)>;
+
   explicit Supervisor(Policy policy) : policy_(policy) {}
 
-  // After a repair that failed, call it again with the same ending.
-  Action OnEnd(const Ending& ending);
-  // For PrepareStart: why the last action was kReplace, until that has succeeded.
+  // Whether OnEnd would return kRefuse without trying a repair.
+  bool Refuses(const Ending& ending) const;
+  // Calls `repair`, which returns whether it succeeded, if the ending needs one. Returns kRepairDb
+  // only after a success. The member starts again unless the result is kRefuse.
+  Action OnEnd(const Ending& ending, absl::FunctionRef<bool()> repair);
+  // Before each start with autopilot. A replacement that stands in for a repair waits at most
+  // `repair_pause`, so that the repair is tried again.
+  absl::StatusOr<StartKind> Prepare(base::Duration repair_pause, PrepareStep prepare);
+
+  // Why the last action was kReplace, until Prepare has succeeded.
   std::optional<Cause> loss() const { return loss_; }
-  // Whether that replacement stands in for a repair, which may be tried again while it waits.
+  // Whether that replacement stands in for a repair.
   bool awaits_repair() const { return awaits_repair_; }
-  void OnPrepared() { loss_.reset(); }
 
  private:
   Policy policy_;

@@ -11,6 +11,11 @@ namespace {
 
 using member::Fault;
 
+constexpr base::Duration kRepairPause = std::chrono::seconds(10);
+
+bool RepairSucceeds() { return true; }
+bool RepairFails() { return false; }
+
 void CheckRules(const Ending& ending, const Policy& policy, const Attempts& attempts) {
   const Action action = Next(ending, policy, attempts);
   if (action == Action::kRefuse) return;
@@ -65,10 +70,10 @@ TEST(Supervisor, NamesTheLossAndAwaitsOnlyARepairOfDamage) {
         std::pair(Fault::kRemoved, Cause::kRemoved)}) {
     for (const bool repaired : {false, true}) {
       Supervisor supervisor({.repairs = true, .autopilot = true});
-      EXPECT_EQ(supervisor.OnEnd({Fault::kDamagedDb, !repaired}),
+      EXPECT_EQ(supervisor.OnEnd({Fault::kDamagedDb, !repaired}, RepairSucceeds),
                 repaired ? Action::kRepairDb : Action::kReopen);
       EXPECT_FALSE(supervisor.loss().has_value());
-      EXPECT_EQ(supervisor.OnEnd({fault}), Action::kReplace);
+      EXPECT_EQ(supervisor.OnEnd({fault}, RepairFails), Action::kReplace);
       EXPECT_EQ(supervisor.loss(), cause);
       EXPECT_EQ(supervisor.awaits_repair(), repaired && cause == Cause::kDamaged);
     }
@@ -77,22 +82,48 @@ TEST(Supervisor, NamesTheLossAndAwaitsOnlyARepairOfDamage) {
 
 TEST(Supervisor, ARefusalAllowsNoFurtherRepair) {
   Supervisor supervisor({.repairs = true});
-  for (const Action action : {Action::kRepairDb, Action::kRefuse, Action::kRefuse})
-    EXPECT_EQ(supervisor.OnEnd({Fault::kWrongDb}), action);
+  EXPECT_FALSE(supervisor.Refuses({Fault::kWrongDb}));
+  EXPECT_EQ(supervisor.OnEnd({Fault::kWrongDb}, RepairFails), Action::kRefuse);
+  EXPECT_TRUE(supervisor.Refuses({Fault::kWrongDb}));
+  EXPECT_EQ(supervisor.OnEnd({Fault::kWrongDb}, RepairSucceeds), Action::kRefuse);
 }
 
 TEST(Supervisor, TriesRepairAndReplacementInTurnButEndsOtherLoops) {
   Supervisor supervisor({.repairs = true, .autopilot = true});
+  int repairs = 0;
+  const auto repair = [&repairs] {
+    ++repairs;
+    return false;
+  };
   for (int i = 0; i < 2 * kRestartsMax; ++i) {
-    ASSERT_EQ(supervisor.OnEnd({Fault::kDamagedDb}), Action::kRepairDb);
-    ASSERT_EQ(supervisor.OnEnd({Fault::kDamagedDb}), Action::kReplace);
+    ASSERT_EQ(supervisor.OnEnd({Fault::kDamagedDb}, repair), Action::kReplace);
     EXPECT_TRUE(supervisor.awaits_repair() && supervisor.loss() == Cause::kDamaged);
-    supervisor.OnPrepared();
   }
   for (int i = 1; i < kRestartsMax; ++i)
-    ASSERT_EQ(supervisor.OnEnd({Fault::kLostLog}), Action::kReplace);
+    ASSERT_EQ(supervisor.OnEnd({Fault::kLostLog}, repair), Action::kReplace);
   EXPECT_FALSE(supervisor.awaits_repair());
-  EXPECT_EQ(supervisor.OnEnd({Fault::kLostLog}), Action::kRefuse);
+  EXPECT_EQ(supervisor.OnEnd({Fault::kLostLog}, repair), Action::kRefuse);
+  EXPECT_EQ(repairs, 2 * kRestartsMax);
+}
+
+TEST(Supervisor, PassesOnTheLossUntilAStartIsPrepared) {
+  using Given = std::pair<std::optional<Cause>, std::optional<base::Duration>>;
+  Supervisor supervisor({.repairs = true, .autopilot = true});
+  const auto prepare = [&supervisor](const absl::StatusOr<StartKind>& result) {
+    Given given;
+    const auto step = [&](auto loss, auto patience) {
+      given = {loss, patience};
+      return result;
+    };
+    EXPECT_EQ(supervisor.Prepare(kRepairPause, step), result);
+    return given;
+  };
+  ASSERT_EQ(supervisor.OnEnd({Fault::kDamagedDb}, RepairFails), Action::kReplace);
+  EXPECT_EQ(prepare(absl::UnavailableError("no quorum")), Given(Cause::kDamaged, kRepairPause));
+  EXPECT_EQ(prepare(StartKind::kJoin), Given(Cause::kDamaged, kRepairPause));
+  EXPECT_EQ(prepare(StartKind::kRestart), Given());
+  ASSERT_EQ(supervisor.OnEnd({Fault::kLostLog}, RepairFails), Action::kReplace);
+  EXPECT_EQ(prepare(StartKind::kJoin), Given(Cause::kLostLog, std::nullopt));
 }
 
 TEST(Supervisor, TakesAFaultFromTheMarkAndNeverFromTheText) {
