@@ -11,8 +11,8 @@ set(ENGRAM_WING_keeper/kube common storage keeper/settings keeper/store keeper/b
 set(ENGRAM_WING_keeper/hosts common storage keeper/settings keeper/store keeper/backup keeper/restore keeper/kube)
 set(ENGRAM_WING_keeper/front common storage keeper/settings keeper/store keeper/backup keeper/restore keeper/kube keeper/hosts)
 
-# Single links against those rules, as LIBRARY:DEPENDENCY. All but the first are to be removed; add none.
-set(ENGRAM_LINKS_ACROSS_WINGS config:vault repository:capture)
+# Single links against those rules, as LIBRARY:DEPENDENCY. Add none.
+set(ENGRAM_LINKS_ACROSS_WINGS config:vault)
 
 function(engram_check_wings)
   get_property(libraries GLOBAL PROPERTY ENGRAM_LIBRARIES)

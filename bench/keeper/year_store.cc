@@ -24,6 +24,7 @@
 
 #include "absl/functional/function_ref.h"
 #include "agent/cluster_agent.h"
+#include "agent/connect.h"
 #include "agent/state_file.h"
 #include "base/log.h"
 #include "base/status.h"

@@ -5,6 +5,7 @@
 #include <utility>
 #include <vector>
 
+#include "agent/connect.h"
 #include "agent/daemon_files.h"
 #include "agent/member_disk.h"
 #include "agent/state_file.h"
@@ -23,7 +24,7 @@ absl::StatusOr<capture::HistoryMark> AskCluster(repository::Environment env,
                                                 const capture::ExpectedHistory& expected,
                                                 std::unique_ptr<capture::Cluster>* opened) {
   if (*opened == nullptr) {
-    auto made = repository::OpenCluster(env, cluster);
+    auto made = OpenCluster(env, cluster);
     if (!made.ok() && capture::IsUnreachable(made.status())) return made.status();
     // A password or certificate that cannot be read is as good as a wrong one.
     if (!made.ok()) return absl::UnauthenticatedError(made.status().message());

@@ -4,6 +4,7 @@
 #include <utility>
 #include <vector>
 
+#include "agent/connect.h"
 #include "agent/ended_timelines.h"
 #include "base/log.h"
 #include "base/status.h"
@@ -35,7 +36,7 @@ bool IsOfCopyThatIsGone(const catalog::Inventory& stored, const catalog::Timelin
 
 absl::Status TimelineTracker::Attach() {
   const base::MutexLock lock(history_mutex_);
-  ASSIGN_OR_RETURN(cluster_, repository::OpenCluster(context_.env, context_.cluster));
+  ASSIGN_OR_RETURN(cluster_, OpenCluster(context_.env, context_.cluster));
   const absl::StatusOr<StateFile> remembered =
       LoadState(context_.env.files, StatePath(context_.config.state_dir, context_.cluster.name));
   if (!remembered.ok()) {

@@ -11,6 +11,7 @@
 #include <tuple>
 #include <utility>
 
+#include "agent/connect.h"
 #include "agent/history.h"
 #include "base/status.h"
 #include "capture/membership.h"
@@ -78,7 +79,7 @@ std::vector<capture::MemberState> CallMembers(const ops::Context& context,
                                               const config::Cluster& cluster,
                                               const capture::ExpectedHistory& expected) {
   if (cluster.endpoints.empty()) return {};
-  auto opened = repository::OpenCluster(context.env, cluster);
+  auto opened = agent::OpenCluster(context.env, cluster);
   if (!opened.ok()) {
     context.messages.Warn(
         fmt::format("cannot call the members: {}", base::Message(opened.status())));

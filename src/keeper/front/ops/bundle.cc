@@ -8,6 +8,7 @@
 #include <string_view>
 #include <utility>
 
+#include "agent/connect.h"
 #include "base/status.h"
 #include "client/methods.h"
 #include "ops/backups.h"
@@ -27,7 +28,7 @@ std::set<std::string> LiveEncryptions(const Context& context) {
         fmt::format("cannot check how Secrets are encrypted in the cluster: {}", why));
     return prefixes;
   };
-  const auto cluster = repository::OpenCluster(context.env, context.cluster);
+  const auto cluster = agent::OpenCluster(context.env, context.cluster);
   if (!cluster.ok()) return unknown(base::Message(cluster.status()));
   etcdserverpb::RangeRequest request;
   request.set_key("/registry/secrets/");

@@ -6,6 +6,7 @@
 #include <chrono>
 #include <nlohmann/json.hpp>
 
+#include "agent/connect.h"
 #include "agent/member_disk.h"
 #include "base/status.h"
 #include "capture/cluster.h"
@@ -83,7 +84,7 @@ void CheckMemberDisk(repository::Environment env, const config::Config& config,
 void CheckMembers(repository::Environment env, const config::Cluster& cluster,
                   CheckResult& checks) {
   const std::string what = "cluster " + cluster.name;
-  const auto opened = repository::OpenCluster(env, cluster);
+  const auto opened = agent::OpenCluster(env, cluster);
   if (!opened.ok()) return checks.Failed(what, base::Message(opened.status()));
   const std::vector<capture::MemberState> members = (*opened)->SurveyQuorum(kCheckTimeout);
   size_t responding = 0;
@@ -110,7 +111,7 @@ void CheckMembers(repository::Environment env, const config::Cluster& cluster,
   // With auth enabled, Snapshot needs the root role; its first chunk shows whether we have it.
   const auto source = (*opened)->Only(chosen->endpoint);
   if (!source.ok()) return checks.Failed(what, base::Message(source.status()));
-  checks.Status(what, repository::ProbeSnapshot(**source), "snapshots are permitted");
+  checks.Status(what, agent::ProbeSnapshot(**source), "snapshots are permitted");
 }
 
 absl::StatusOr<stores::S3ProbeResult> ProbeBucket(repository::Environment env,

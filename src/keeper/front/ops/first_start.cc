@@ -6,6 +6,7 @@
 #include <chrono>
 #include <sstream>
 
+#include "agent/connect.h"
 #include "base/status.h"
 #include "client/methods.h"
 #include "proto/rpc.pb.h"
@@ -52,7 +53,7 @@ absl::StatusOr<KeyFile> EnsureSigningKey(repository::Environment env, const std:
 
 absl::StatusOr<etcdserverpb::MemberListResponse> ListMembersOf(repository::Environment env,
                                                                const config::Cluster& cluster) {
-  ASSIGN_OR_RETURN(const auto opened, repository::OpenCluster(env, cluster));
+  ASSIGN_OR_RETURN(const auto opened, agent::OpenCluster(env, cluster));
   return opened->any().Call(client::kMemberList, etcdserverpb::MemberListRequest(),
                             {.timeout = kDiscoveryTimeout});
 }
@@ -128,7 +129,7 @@ std::vector<std::string> MemberEndpoints(repository::Environment env,
     all.endpoints.push_back(*url);
   }
   std::sort(all.endpoints.begin(), all.endpoints.end());
-  const auto opened = repository::OpenCluster(env, all);
+  const auto opened = agent::OpenCluster(env, all);
   if (!opened.ok()) return cluster.endpoints;
   for (const capture::MemberState& member : (*opened)->Survey(kDiscoveryTimeout)) {
     if (!member.status.ok() || member.cluster_id != list->header().cluster_id()) {
@@ -139,7 +140,7 @@ std::vector<std::string> MemberEndpoints(repository::Environment env,
 }
 
 bool HasEncryptedSecrets(repository::Environment env, const config::Cluster& cluster) {
-  const auto opened = repository::OpenCluster(env, cluster);
+  const auto opened = agent::OpenCluster(env, cluster);
   if (!opened.ok()) return false;
   etcdserverpb::RangeRequest request;
   request.set_key("/registry/secrets/");

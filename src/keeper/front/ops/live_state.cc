@@ -4,6 +4,7 @@
 #include <set>
 #include <vector>
 
+#include "agent/connect.h"
 #include "agent/context.h"
 #include "agent/history.h"
 #include "base/progress.h"
@@ -45,7 +46,7 @@ absl::StatusOr<uint64_t> ReadLiveState(const Context& context, const catalog::In
                                        uint64_t* rights = nullptr) {
   const base::Progress progress("comparing");
   const capture::HistoryMark known = agent::MarkOf(inventory, timeline);
-  ASSIGN_OR_RETURN(const auto cluster, repository::OpenCluster(context.env, context.cluster));
+  ASSIGN_OR_RETURN(const auto cluster, agent::OpenCluster(context.env, context.cluster));
   cluster->Expect({.accepted = known});
   const std::vector<capture::MemberState> members = cluster->SurveyQuorum(agent::kMemberTimeout);
   const auto member = std::ranges::find_if(members, [&](const capture::MemberState& one) {

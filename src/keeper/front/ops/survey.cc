@@ -7,6 +7,7 @@
 #include <set>
 #include <utility>
 
+#include "agent/connect.h"
 #include "base/status.h"
 #include "base/urls.h"
 #include "capture/membership.h"
@@ -62,7 +63,7 @@ Survey AskMembers(const Context& context, const config::Cluster& asked,
 
   if (UsesRealNetwork(context) && !AnyoneListens(asked.endpoints, connect_timeout)) return survey;
   // With authentication, opening takes a quorum and the right password; PresenceAt finds the rest.
-  const auto cluster = repository::OpenCluster(context.env, asked);
+  const auto cluster = agent::OpenCluster(context.env, asked);
   if (!cluster.ok()) return survey;
   for (capture::MemberState& member : (*cluster)->Survey(kSurveyTimeout)) {
     if (!member.status.ok()) continue;

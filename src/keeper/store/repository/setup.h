@@ -1,4 +1,4 @@
-// What the configuration names, opened: keys, stores, the cluster. Blocking; any thread.
+// What the configuration names, opened: keys and stores. Blocking; any thread.
 #pragma once
 
 #include <memory>
@@ -10,7 +10,6 @@
 #include "base/clock.h"
 #include "base/files.h"
 #include "base/random.h"
-#include "capture/cluster.h"
 #include "config/config.h"
 #include "ledger/load.h"
 #include "vault/age_keys.h"
@@ -20,6 +19,9 @@
 // The simulator's stand-ins for the backup wing. Environment only carries them there.
 namespace bundle {
 class Host;
+}
+namespace capture {
+class Network;
 }
 
 namespace repository {
@@ -89,13 +91,6 @@ absl::StatusOr<std::shared_ptr<stores::Store>> OpenForPruning(Environment env,
                                                               const std::string& name);
 // Those that were opened. Unavailable, with each reason, when there is none.
 absl::StatusOr<std::vector<ledger::ReadableStore>> Readable(const std::vector<OpenedStore>& stores);
-
-absl::StatusOr<std::unique_ptr<capture::Cluster>> OpenCluster(Environment env,
-                                                              const config::Cluster& cluster);
-
-// Asks a member for a snapshot and hangs up at the first piece. PermissionDenied says what the user
-// lacks.
-absl::Status ProbeSnapshot(client::Client& client);
 
 // The id of the keeper process that owns a state directory: made at the first call. 16 hex digits.
 absl::StatusOr<std::string> WriterId(Environment env, const std::string& state_dir);
