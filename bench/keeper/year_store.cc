@@ -131,7 +131,7 @@ class Filler final : public repository::Backends {
     ASSIGN_OR_RETURN(const auto stored, repository::Repository::Open(env(), config_, settings, {}));
     ASSIGN_OR_RETURN(const repository::WriterKeys keys, repository::LoadWriterKeys(env(), config_));
     ASSIGN_OR_RETURN(const std::string writer, repository::WriterId(env(), config_.state_dir));
-    ASSIGN_OR_RETURN(const auto cluster, repository::OpenCluster(env(), settings));
+    ASSIGN_OR_RETURN(const auto cluster, agent::OpenCluster(env(), settings));
     keeper_bench::BulkArchive bulk(env(), *store_, keys.signing,
                                    {.scratch_path = base::JoinPath(config_.state_dir, "segment"),
                                     .span = settings.policy.roll_ups.front(),
