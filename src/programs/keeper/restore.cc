@@ -4,6 +4,8 @@
 #include <fmt/format.h>
 #include <unistd.h>
 
+#include <set>
+
 #include "base/split.h"
 #include "base/status.h"
 #include "base/time_text.h"
@@ -137,9 +139,15 @@ std::string ReportText(const Session& session, const restore::Plan& plan,
              ? fmt::format("revision bumped to {} and marked compacted\n", report.bumped_to)
              : std::string("revision kept\n");
   for (const std::string& note : report.built.notes) out += fmt::format("note       {}\n", note);
+  std::set<std::string> failed_stores;
   for (const repository::BadCopy& bad : report.bad_copies) {
-    out +=
-        fmt::format("damaged    {} in store {}: {}\n", bad.name, bad.store, base::Message(bad.why));
+    if (absl::IsDataLoss(bad.why)) {
+      out += fmt::format("damaged    {} in store {}: {}\n", bad.name, bad.store,
+                         base::Message(bad.why));
+    } else if (failed_stores.insert(bad.store).second) {
+      out += fmt::format("note       store {} failed to give {}: {}\n", bad.store, bad.name,
+                         base::Message(bad.why));
+    }
   }
   if (const std::string& version = report.built.storage_version; !version.empty()) {
     out += fmt::format("note       storage version {0}: it needs Engram, or etcd {0} or later\n",

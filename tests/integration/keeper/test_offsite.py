@@ -203,6 +203,40 @@ def test_a_request_that_hangs_is_repeated(new_site, traffic, hangs):
     assert put and get and "a store failed" not in site.keepers[0].log()
 
 
+@pytest.mark.parametrize("fault", ["stalls", "throttles", "stalls, and alone has the backups"])
+def test_a_restore_leaves_a_failing_bucket_for_the_next_store(new_site, traffic, member, fault):
+    site = new_site(own_disks=True).start()
+    keeper = site.keepers[0]
+    for number in range(12):  # a snapshot that comes in ranges
+        rig.Client(member.endpoint).put(f"/large/{number}", os.urandom(500_000).hex())
+    keeper.ok("backup")
+    await_segments(site, 20)
+    traffic.stop()
+    keeper.archived(traffic.acknowledged[-1].revision)
+    site.await_stored(traffic.acknowledged[-1].revision)
+    keeper.stop()
+    wanted = keeper.ok("export").out
+    alone, asked, released = "alone" in fault, [], threading.Event()
+    for snapshot in keeper.store(1).rglob("fulls/*.age") if alone else ():
+        snapshot.unlink()
+
+    def fail(method, target):
+        if method != "GET" or not ("/fulls/" in target or "/archive/" in target) or "list-type" in target:
+            return None
+        asked.append(time.monotonic())
+        if fault == "throttles":
+            return "throttle"
+        released.wait(asked[0] + 28 - time.monotonic() if alone else None)  # longer than the keeper's patience
+        return None
+    keeper.relay.fault = fail
+    try:
+        restored = keeper.ok("restore", f"--data-dir={site.folder}/restored")
+        assert restored.out.count("store bucket failed to give") == 1 and ("damaged" in restored.out) == alone
+        assert asked and (fault == "stalls" or keeper.ok("export").out == wanted)
+    finally:
+        released.set()
+
+
 @pytest.mark.parametrize(("count", "own_disks"), [(1, True), (2, True), pytest.param(1, False, marks=pytest.mark.slow)])
 def test_a_host_dies_while_one_segment_is_overtaken(new_site, traffic, count, own_disks):
     site = new_site(count=count, own_disks=own_disks).start()

@@ -97,9 +97,10 @@ absl::Status Download(const ReadableStore& from, const catalog::Object& object, 
   return first_failure;
 }
 
-StoresAhead::StoresAhead(const base::Clock& clock, const std::vector<ReadableStore>& stores) {
+StoresAhead::StoresAhead(const base::Clock& clock, std::span<const ReadableStore> stores,
+                         base::Duration patience) {
   for (const ReadableStore& store : stores) {
-    auto view = std::make_shared<stores::ReadAhead>(store.store, clock);
+    auto view = std::make_shared<stores::ReadAhead>(store.store, clock, patience);
     views_.push_back(view.get());
     stores_.push_back({store.name, std::move(view)});
   }

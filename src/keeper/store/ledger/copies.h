@@ -2,6 +2,7 @@
 // any thread.
 #pragma once
 
+#include <span>
 #include <string>
 #include <vector>
 
@@ -54,12 +55,15 @@ absl::Status Download(const ReadableStore& from, const catalog::Object& object, 
 // Stores for one reading of many objects. Thread-safe.
 class StoresAhead {
  public:
-  StoresAhead(const base::Clock& clock, const std::vector<ReadableStore>& stores);
+  // `patience`: see stores::ReadAhead.
+  StoresAhead(const base::Clock& clock, std::span<const ReadableStore> stores,
+              base::Duration patience = {});
 
   // Announces the next object that will be read from readable().
   void Expect(const catalog::Object& object) const;
 
   const std::vector<ReadableStore>& readable() const { return stores_; }
+  bool GaveUp(size_t store) const { return views_[store]->gave_up(); }
 
  private:
   std::vector<ReadableStore> stores_;

@@ -16,8 +16,20 @@ namespace repository {
 namespace {
 
 constexpr size_t kPieceBytes = stores::ReadAhead::kRequestBytesMax;
+// Time for a request that hangs to be repeated on another connection.
+constexpr base::Duration kPatience = std::chrono::seconds(20);
 
 }  // namespace
+
+Fetcher::Fetcher(base::Clock& clock, const std::vector<ledger::ReadableStore>& stores,
+                 std::vector<vault::Identity> identities, Reload reload,
+                 std::function<void(const std::string&)> warn)
+    : clock_(clock),
+      stores_(clock, stores),
+      impatient_(clock, std::span(stores).first(stores.empty() ? 0 : stores.size() - 1), kPatience),
+      identities_(std::move(identities)),
+      reload_(std::move(reload)),
+      warn_(std::move(warn)) {}
 
 absl::Status Fetcher::FetchFrom(const ledger::ReadableStore& from, const catalog::Object& object,
                                 const catalog::Extent& extent, vault::Sink& to, bool* wrong_key) {
@@ -71,7 +83,12 @@ Fetcher::Attempt Fetcher::FetchAsStated(
                                  "{}: it is in none of the stores that can be read", object.name),
       .missing = true,
       .bad_copies = {}};
-  for (const ledger::ReadableStore& store : stores_.readable()) {
+  const size_t impatient = impatient_.readable().size();
+  std::vector<const ledger::ReadableStore*> order;
+  for (size_t at = 0; at < stores_.readable().size(); ++at)
+    order.push_back(&(at < impatient ? impatient_ : stores_).readable()[at]);
+  for (size_t at = 0; at < order.size(); ++at) {
+    const ledger::ReadableStore& store = *order[at];
     if (!object.stores.contains(store.name) && !object.damaged.contains(store.name)) continue;
     const std::vector<catalog::Extent> extents = ledger::ExtentsOf(object, store.name);
     auto sink = make();
@@ -89,6 +106,7 @@ Fetcher::Attempt Fetcher::FetchAsStated(
     // A wrong key is wrong for every copy.
     if (status.ok() || wrong_key) return attempt;
     attempt.bad_copies.push_back({object.name, store.name, status});
+    if (at < impatient && impatient_.GaveUp(at)) order.push_back(&stores_.readable()[at]);
     for (size_t i = 1; i < extents.size() && ledger::IsDamage(status); ++i) {
       sink = make();
       if (!sink.ok()) return {.status = sink.status(), .missing = false, .bad_copies = {}};

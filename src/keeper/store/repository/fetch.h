@@ -1,5 +1,6 @@
 // Gets objects out of the stores, opened and checked. Where one store fails or has damaged bytes,
-// the next one is asked. Thread-safe; blocking.
+// the next one is asked. A bucket that stalls is soon left for the next store, and is waited for in
+// full only where no other store gives the object. Thread-safe; blocking.
 #pragma once
 
 #include <functional>
@@ -57,16 +58,14 @@ class Fetcher {
   // looked for where the logs have it now, once, before it counts as missing.
   Fetcher(base::Clock& clock, const std::vector<ledger::ReadableStore>& stores,
           std::vector<vault::Identity> identities, Reload reload = nullptr,
-          std::function<void(const std::string&)> warn = nullptr)
-      : clock_(clock),
-        stores_(clock, stores),
-        identities_(std::move(identities)),
-        reload_(std::move(reload)),
-        warn_(std::move(warn)) {}
+          std::function<void(const std::string&)> warn = nullptr);
 
   // Announces objects in the order in which they will be fetched, so that a distant store is read
   // ahead. It costs no request until one of them is.
-  void Expect(const catalog::Object& object) const { stores_.Expect(object); }
+  void Expect(const catalog::Object& object) const {
+    impatient_.Expect(object);
+    stores_.Expect(object);
+  }
   void Expect(const std::vector<catalog::Piece>& pieces) const {
     for (const catalog::Piece& piece : pieces) Expect(*piece.segment);
   }
@@ -116,6 +115,7 @@ class Fetcher {
 
   base::Clock& clock_;
   const ledger::StoresAhead stores_;
+  const ledger::StoresAhead impatient_;  // all of them but the last
   const std::vector<vault::Identity> identities_;
   const Reload reload_;
   const std::function<void(const std::string&)> warn_;

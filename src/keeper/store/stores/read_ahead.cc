@@ -4,16 +4,26 @@
 #include <utility>
 
 #include "base/status.h"
+#include "stores/stall_timeouts.h"
 
 namespace stores {
 namespace {
 
 constexpr uint64_t kSuccessesToWiden = 32;
 
+// Any other error may be stale, or concern another part of a request.
+bool IsOfTheStore(const absl::Status& status) {
+  return absl::IsUnavailable(status) || absl::IsDeadlineExceeded(status);
+}
+
 }  // namespace
 
-ReadAhead::ReadAhead(std::shared_ptr<Store> store, const base::Clock& clock)
-    : Decorator(std::move(store)), clock_(clock), threads_max_(inner().traits().parallel_calls) {}
+ReadAhead::ReadAhead(std::shared_ptr<Store> store, const base::Clock& clock,
+                     base::Duration patience)
+    : Decorator(std::move(store)),
+      clock_(clock),
+      threads_max_(inner().traits().parallel_calls),
+      patience_(threads_max_ > 1 ? patience : base::Duration(0)) {}
 
 ReadAhead::~ReadAhead() {
   {
@@ -67,12 +77,25 @@ bool ReadAhead::Evict(size_t first, size_t last) {
   const auto old = std::ranges::find_if(
       held_, [&](size_t i) { return (i < first || i > last) && requests_[i].response != nullptr; });
   if (old == held_.end()) return false;
-  Request& request = requests_[*old];
+  Forget(*old);
+  return true;
+}
+
+void ReadAhead::Forget(size_t index) {
+  Request& request = requests_[index];
   request.response = nullptr;
   request.started = false;
   held_bytes_ -= request.bytes;
-  held_.erase(old);
-  return true;
+  std::erase(held_, index);
+}
+
+// So that other objects do not wait behind one whose reader has left.
+void ReadAhead::DropQueued(std::string_view name) {
+  std::erase_if(queue_, [&](size_t index) {
+    if (requests_[index].name != name) return false;
+    Forget(index);
+    return true;
+  });
 }
 
 void ReadAhead::StartFrom(size_t first, base::Duration timeout) {
@@ -107,7 +130,7 @@ void ReadAhead::Work() {
         Deadline::ForBytes(clock_, held_bytes_).at - Deadline::ForBytes(clock_, 0).at;
     lock.unlock();
 
-    const Deadline reader = Deadline::In(clock_, request.timeout);
+    const Deadline hung = Deadline::In(clock_, std::min(request.timeout, StallTimeouts::kLongest));
     std::string bytes;
     bytes.reserve(request.bytes);
     vault::StringSink sink(&bytes, request.bytes);
@@ -118,9 +141,9 @@ void ReadAhead::Work() {
     lock.lock();
     --running_;
     // A store that has responded may limit its rate, and then the requests use up each other's
-    // attempts. One that has hung for the reader's whole time is not tried again.
+    // attempts. One that has hung is not tried again.
     if (absl::IsUnavailable(got) && !alone && (successes_ > 0 || width_ == 1) &&
-        clock_.Monotonic() < reader.at) {
+        clock_.Monotonic() < hung.at) {
       width_ = 1;
       successes_ = 0;
       queue_.push_front(index);
@@ -141,6 +164,7 @@ void ReadAhead::Work() {
 ReadAhead::Response ReadAhead::Await(std::string_view name, uint64_t* offset, uint64_t length,
                                      const Deadline& deadline) {
   std::unique_lock lock(mutex_);
+  if (why_given_up_ != nullptr) return why_given_up_;
   const auto after = by_start_.upper_bound({name, *offset});
   if (after == by_start_.begin()) return nullptr;
   const size_t index = std::prev(after)->second;
@@ -157,7 +181,12 @@ ReadAhead::Response ReadAhead::Await(std::string_view name, uint64_t* offset, ui
   if (!serves) return nullptr;
 
   while (request.started && request.response == nullptr && !deadline.Cancelled()) {
+    if (patience_ > base::Duration(0) && clock_.Monotonic() >= deadline.at) {
+      return std::make_shared<const absl::StatusOr<std::string>>(
+          absl::DeadlineExceededError("it stalls or is slow"));
+    }
     responded_.wait_for(lock, std::chrono::milliseconds(100));
+    if (why_given_up_ != nullptr) return why_given_up_;
   }
   if (request.response == nullptr) return nullptr;
   const absl::StatusOr<std::string>& bytes = *request.response;
@@ -166,28 +195,46 @@ ReadAhead::Response ReadAhead::Await(std::string_view name, uint64_t* offset, ui
     *offset = start;
     return request.response;
   }
-  // A store that does not respond is not waited for twice. Any other error may be stale, or concern
-  // another part of the request.
+  // A store that does not respond is not waited for twice.
   request.failed = true;
-  const bool of_the_store =
-      absl::IsUnavailable(bytes.status()) || absl::IsDeadlineExceeded(bytes.status());
-  return of_the_store ? request.response : nullptr;
+  if (!IsOfTheStore(bytes.status())) return nullptr;
+  DropQueued(name);
+  return request.response;
+}
+
+Deadline ReadAhead::Shortened(Deadline deadline) const {
+  if (patience_ > base::Duration(0))
+    deadline.at = std::min(deadline.at, clock_.Monotonic() + patience_);
+  return deadline;
+}
+
+absl::Status ReadAhead::Noted(absl::Status status) {
+  if (patience_ == base::Duration(0) || !IsOfTheStore(status)) return status;
+  const std::lock_guard lock(mutex_);
+  if (!stopping_.exchange(true))
+    why_given_up_ = std::make_shared<const absl::StatusOr<std::string>>(status);
+  return status;
 }
 
 absl::Status ReadAhead::Get(std::string_view name, uint64_t offset, uint64_t length,
                             vault::Sink& sink, const Deadline& deadline) {
-  const Response response = Await(name, &offset, length, deadline);
-  if (response == nullptr) return inner().Get(name, offset, length, sink, deadline);
-  RETURN_IF_ERROR(response->status());
+  const Deadline end = Shortened(deadline);
+  const Response response = Await(name, &offset, length, end);
+  if (response == nullptr) return Noted(inner().Get(name, offset, length, sink, end));
+  RETURN_IF_ERROR(Noted(response->status()));
   return sink.Write(std::string_view(**response).substr(offset, length));
 }
 
 absl::StatusOr<uint64_t> ReadAhead::Stat(std::string_view name, const Deadline& deadline) {
   uint64_t offset = 0;
-  const Response response = Await(name, &offset, kToTheEnd, deadline);
-  if (response == nullptr) return inner().Stat(name, deadline);
-  RETURN_IF_ERROR(response->status());
-  return (*response)->size();
+  const Deadline end = Shortened(deadline);
+  const Response response = Await(name, &offset, kToTheEnd, end);
+  const absl::StatusOr<uint64_t> bytes = response == nullptr ? inner().Stat(name, end)
+                                         : response->ok()
+                                             ? absl::StatusOr<uint64_t>((*response)->size())
+                                             : response->status();
+  RETURN_IF_ERROR(Noted(bytes.status()));
+  return bytes;
 }
 
 }  // namespace stores

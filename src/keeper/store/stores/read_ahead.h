@@ -28,9 +28,12 @@ class ReadAhead final : public Decorator {
   static constexpr uint64_t kHeldPartsBytesMax = uint64_t{48} << 20;
   static constexpr size_t kRequestsAheadMax = 64;
 
-  // `clock` outlives it.
-  ReadAhead(std::shared_ptr<Store> store, const base::Clock& clock);
+  // `clock` outlives it. With a `patience`, it gives up a store that it reads ahead once a call has
+  // taken that long or found it unavailable: its requests end, and all later calls fail at once.
+  ReadAhead(std::shared_ptr<Store> store, const base::Clock& clock, base::Duration patience = {});
   ~ReadAhead() override;
+
+  bool gave_up() const { return stopping_; }
 
   // Announce reads in the order in which they will come. Neither makes a request, and a store that
   // gains nothing from parallel calls is never read ahead.
@@ -64,6 +67,12 @@ class ReadAhead final : public Decorator {
   void Add(Request request);
   void StartFrom(size_t first, base::Duration timeout);
   bool Evict(size_t first, size_t last);
+  void Forget(size_t index);
+  void DropQueued(std::string_view name);
+
+  Deadline Shortened(Deadline deadline) const;
+  // Returns `status`, after giving up if that is its due.
+  absl::Status Noted(absl::Status status);
 
   // The bytes of the request that holds the range, and in `*offset` where the range begins in them.
   // Null: the caller asks the store itself.
@@ -73,10 +82,12 @@ class ReadAhead final : public Decorator {
 
   const base::Clock& clock_;
   const size_t threads_max_;
+  const base::Duration patience_;  // 0: none
   std::atomic<bool> stopping_ = false;
 
   std::mutex mutex_;  // leaf; guards what follows
   std::condition_variable queued_, responded_;
+  Response why_given_up_;
   std::deque<Request> requests_;
   std::map<std::pair<std::string_view, uint64_t>, size_t> by_start_;  // by name and offset
   std::deque<size_t> queue_;                                          // started, and not sent yet

@@ -122,6 +122,33 @@ TEST_F(ReadAheadTest, AFailureAfterASuccessIsRepeatedAloneUnlessItTookTheReaders
   }
 }
 
+TEST_F(ReadAheadTest, AnImpatientViewGivesUpAStoreForGood) {
+  Put("a", "x");
+  ReadAhead view(store_, base::SystemClock(), std::chrono::minutes(1));
+  EXPECT_THAT(Read(view, "missing"), base::StatusIs(absl::StatusCode::kNotFound));
+  EXPECT_FALSE(view.gave_up());
+  store_->down = true;
+  EXPECT_THAT(Read(view, "a"), base::StatusIs(absl::StatusCode::kUnavailable));
+  store_->down = false;
+  EXPECT_THAT(Read(view, "a"), base::StatusIs(absl::StatusCode::kUnavailable));
+  EXPECT_TRUE(view.gave_up());
+  EXPECT_EQ(store_->gets, 2);
+}
+
+TEST_F(ReadAheadTest, NoObjectWaitsBehindOneThatHasFailed) {
+  constexpr uint64_t kParts = 20;
+  Put("small", "x");
+  ahead_.ExpectObject("large", kParts * ReadAhead::kPartBytes);
+  store_->down = true;
+  store_->takes = std::chrono::milliseconds(200);
+  EXPECT_THAT(Read(ahead_, "large", 0, ReadAhead::kPartBytes),
+              base::StatusIs(absl::StatusCode::kUnavailable));
+  store_->down = false;
+  ahead_.ExpectObject("small", 1);
+  EXPECT_THAT(Read(ahead_, "small"), base::IsOkAndHolds("x"));
+  EXPECT_LT(store_->gets, kParts);
+}
+
 TEST_F(ReadAheadTest, WrongExpectationsChangeNoResult) {
   for (size_t i = 0; i < 3; ++i) Put(std::to_string(i), std::string("0123456789", 5 * i));
   for (uint64_t seed = 1; seed <= 100; ++seed) {
