@@ -229,12 +229,12 @@ absl::StatusOr<uint64_t> ReadAhead::Stat(std::string_view name, const Deadline& 
   uint64_t offset = 0;
   const Deadline end = Shortened(deadline);
   const Response response = Await(name, &offset, kToTheEnd, end);
-  const absl::StatusOr<uint64_t> bytes = response == nullptr ? inner().Stat(name, end)
-                                         : response->ok()
-                                             ? absl::StatusOr<uint64_t>((*response)->size())
-                                             : response->status();
-  RETURN_IF_ERROR(Noted(bytes.status()));
-  return bytes;
+  if (response == nullptr) {
+    const absl::StatusOr<uint64_t> bytes = inner().Stat(name, end);
+    return bytes.ok() ? bytes : Noted(bytes.status());
+  }
+  RETURN_IF_ERROR(Noted(response->status()));
+  return (*response)->size();
 }
 
 }  // namespace stores

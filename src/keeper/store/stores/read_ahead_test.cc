@@ -2,6 +2,10 @@
 
 #include <fmt/format.h>
 
+#include <atomic>
+#include <chrono>
+#include <thread>
+
 #include "base/random.h"
 #include "base/testing.h"
 #include "stores/testing/memory_store.h"
@@ -17,12 +21,14 @@ class CountingStore final : public Decorator {
                    const Deadline& deadline) override {
     ++gets;
     std::this_thread::sleep_for(takes.load());
+    if (offset > 0) holds_later_parts.wait(true);
     return down ? absl::UnavailableError("down")
                 : inner().Get(name, offset, length, sink, deadline);
   }
 
   std::atomic<uint64_t> gets = 0;
   std::atomic<bool> down = false;
+  std::atomic<bool> holds_later_parts = false;
   std::atomic<base::Duration> takes = base::Duration(0);
 };
 
@@ -104,7 +110,7 @@ TEST_F(ReadAheadTest, AFailureIsReportedOnceAndNotRemembered) {
   EXPECT_THAT(Read(ahead_, "a"), base::IsOkAndHolds("x"));
 }
 
-TEST_F(ReadAheadTest, AFailureAfterASuccessIsRepeatedAloneUnlessItTookTheReadersTime) {
+TEST_F(ReadAheadTest, AFailureAfterASuccessIsRepeatedAloneUnlessItHung) {
   Put("a", "x");
   for (const bool hangs : {false, true}) {
     ReadAhead view(store_, base::SystemClock());
@@ -140,10 +146,12 @@ TEST_F(ReadAheadTest, NoObjectWaitsBehindOneThatHasFailed) {
   Put("small", "x");
   ahead_.ExpectObject("large", kParts * ReadAhead::kPartBytes);
   store_->down = true;
-  store_->takes = std::chrono::milliseconds(200);
+  store_->holds_later_parts = true;
   EXPECT_THAT(Read(ahead_, "large", 0, ReadAhead::kPartBytes),
               base::StatusIs(absl::StatusCode::kUnavailable));
   store_->down = false;
+  store_->holds_later_parts = false;
+  store_->holds_later_parts.notify_all();
   ahead_.ExpectObject("small", 1);
   EXPECT_THAT(Read(ahead_, "small"), base::IsOkAndHolds("x"));
   EXPECT_LT(store_->gets, kParts);
