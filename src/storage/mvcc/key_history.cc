@@ -7,6 +7,7 @@
 
 #include "base/bytes.h"
 #include "base/check.h"
+#include "mvcc/heap_bytes.h"
 
 namespace mvcc::internal {
 namespace {
@@ -106,10 +107,6 @@ bool EncodeInline(std::span<const Change> changes, StateBuffer* out) {
                         (changes.back().tombstone ? kDead : 0));
   out->size = static_cast<size_t>(p - out->bytes);
   return true;
-}
-
-size_t HeapBytes(const std::string& text) {
-  return text.capacity() <= 15 ? 0 : text.capacity() + 9;
 }
 
 }  // namespace

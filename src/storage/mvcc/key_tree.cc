@@ -7,10 +7,12 @@
 #include <utility>
 
 #include "base/check.h"
+#include "mvcc/heap_bytes.h"
 
 namespace mvcc {
 
 using internal::HeadOf;
+using internal::HeapBytes;
 using internal::Histories;
 using internal::Leaf;
 using internal::Node;
@@ -30,10 +32,6 @@ constexpr size_t kPackedLeafBytes = Leaf::kDataBytes * 15 / 16;
 constexpr size_t kPackedChildren = kChildrenMax * 7 / 8;
 // So many insertions in a row, each right behind the last, are taken for ascending keys.
 constexpr size_t kAscendingRun = 6;
-
-size_t HeapBytes(const std::string& text) {
-  return text.capacity() <= 15 ? 0 : text.capacity() + 1 + kHeapBlockOverhead;
-}
 
 // The shortest string above `below` and not above `key`; requires below < key.
 std::string Separator(std::string_view below, std::string_view key) {
