@@ -270,7 +270,8 @@ TEST_F(BuildDbTest, ADiskErrorIsReturnedAndLeavesNoFile) {
   for (uint64_t at = 1; at <= changes; ++at) {
     files_.FailAt(at, absl::InternalError("disk error"), true);
     EXPECT_THAT(Failure().ToString(),
-                testing::AllOf(HasSubstr("disk error"), Not(HasSubstr("removed"))))
+                testing::AllOf(HasSubstr("disk error"), Not(HasSubstr("removed")),
+                               Not(HasSubstr("in store"))))
         << at;
   }
   files_.FailAt(changes, absl::InternalError("disk error"));

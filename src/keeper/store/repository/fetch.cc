@@ -19,6 +19,19 @@ constexpr size_t kPieceBytes = stores::ReadAhead::kRequestBytesMax;
 // Time for a request that hangs to be repeated on another connection.
 constexpr base::Duration kPatience = std::chrono::seconds(20);
 
+// Remembers an error of the destination, which is no fault of the store that was being read.
+class WatchedSink final : public vault::Sink {
+ public:
+  explicit WatchedSink(vault::Sink& to) : to_(to) {}
+  absl::Status Write(std::string_view data) override { return failure_ = to_.Write(data); }
+  absl::Status Finish() override { return failure_ = to_.Finish(); }
+  const absl::Status& failure() const { return failure_; }
+
+ private:
+  vault::Sink& to_;
+  absl::Status failure_;
+};
+
 }  // namespace
 
 Fetcher::Fetcher(base::Clock& clock, const std::vector<ledger::ReadableStore>& stores,
@@ -83,6 +96,16 @@ Fetcher::Attempt Fetcher::FetchAsStated(
                                  "{}: it is in none of the stores that can be read", object.name),
       .missing = true,
       .bad_copies = {}};
+  bool wrong_key = false;
+  absl::Status own_failure;
+  const auto fetch = [&](const ledger::ReadableStore& store, const catalog::Extent& extent) {
+    const absl::StatusOr<std::unique_ptr<vault::Sink>> sink = make();
+    if (!sink.ok()) return own_failure = sink.status();
+    WatchedSink watched(**sink);
+    absl::Status status = FetchFrom(store, object, extent, watched, &wrong_key);
+    own_failure = watched.failure();
+    return status;
+  };
   const size_t impatient = impatient_.readable().size();
   std::vector<const ledger::ReadableStore*> order;
   for (size_t at = 0; at < stores_.readable().size(); ++at)
@@ -91,10 +114,9 @@ Fetcher::Attempt Fetcher::FetchAsStated(
     const ledger::ReadableStore& store = *order[at];
     if (!object.stores.contains(store.name) && !object.damaged.contains(store.name)) continue;
     const std::vector<catalog::Extent> extents = ledger::ExtentsOf(object, store.name);
-    auto sink = make();
-    if (!sink.ok()) return {.status = sink.status(), .missing = false, .bad_copies = {}};
-    bool wrong_key = false;
-    absl::Status status = FetchFrom(store, object, extents[0], **sink, &wrong_key);
+    wrong_key = false;
+    absl::Status status = fetch(store, extents[0]);
+    if (!own_failure.ok()) return {.status = own_failure};
     const bool lacks = absl::IsNotFound(status);
     attempt.missing = lacks || (attempt.missing && !attempt.bad_copies.empty());
     // A store that lets nobody in is no question of the identities.
@@ -108,9 +130,9 @@ Fetcher::Attempt Fetcher::FetchAsStated(
     attempt.bad_copies.push_back({object.name, store.name, status});
     if (at < impatient && impatient_.GaveUp(at)) order.push_back(&stores_.readable()[at]);
     for (size_t i = 1; i < extents.size() && ledger::IsDamage(status); ++i) {
-      sink = make();
-      if (!sink.ok()) return {.status = sink.status(), .missing = false, .bad_copies = {}};
-      if (!FetchFrom(store, object, extents[i], **sink, &wrong_key).ok()) continue;
+      const bool fetched = fetch(store, extents[i]).ok();
+      if (!own_failure.ok()) return {.status = own_failure};
+      if (!fetched) continue;
       attempt.status = absl::OkStatus();
       return attempt;
     }

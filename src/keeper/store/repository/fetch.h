@@ -78,7 +78,8 @@ class Fetcher {
   // plain bytes are right only if Fetch returns OK: the digests and the length are those that the
   // log states, and an object that should be encrypted is. Errors: PermissionDenied when no
   // identity opens it; DataLoss when every copy is damaged; Unavailable when no store answers;
-  // Aborted when retention deleted it meanwhile, and there is another way to the same point.
+  // Aborted when retention deleted it meanwhile, and there is another way to the same point. An
+  // error of the stage is returned as it is, and no other store is asked.
   absl::Status Fetch(const catalog::Object& object,
                      absl::FunctionRef<absl::StatusOr<std::unique_ptr<vault::Sink>>()> make);
   // The same of a small object, as a string. Either way a block comes as one segment.
