@@ -1,3 +1,3 @@
-foreach(library kube changes undelete)
+foreach(library apiserver kube changes undelete)
   add_subdirectory(${library})
 endforeach()

@@ -17,13 +17,13 @@ namespace recover {
 namespace {
 
 // The request for a single object passes the cache by, and waits for the connection.
-absl::Status ReadAbsentObject(const drill::KubeApi& api, const std::string& group_path,
+absl::Status ReadAbsentObject(const apiserver::Client& api, const std::string& group_path,
                               const nlohmann::json& resource) {
   constexpr long kTooManyRequests = 429, kServerErrors = 500;
   const std::string name = kube::TextAt(resource, "name");
   const nlohmann::json& verbs = kube::ListAt(resource, "verbs");
   if (std::find(verbs.begin(), verbs.end(), "watch") == verbs.end()) return absl::OkStatus();
-  const absl::StatusOr<drill::KubeApi::Answer> answer = api.Ask(
+  const absl::StatusOr<web::Response> answer = api.Ask(
       fmt::format("{}{}/{}/engram-absent", group_path,
                   kube::At(resource, "namespaced") == true ? "/namespaces/default" : "", name));
   if (answer.ok() && answer->status < kServerErrors && answer->status != kTooManyRequests)
@@ -31,7 +31,7 @@ absl::Status ReadAbsentObject(const drill::KubeApi& api, const std::string& grou
   return absl::UnavailableError(fmt::format("its API server cannot read {} from its member", name));
 }
 
-absl::Status ReadEveryResource(const drill::KubeApi& api, std::set<std::string>* done) {
+absl::Status ReadEveryResource(const apiserver::Client& api, std::set<std::string>* done) {
   ASSIGN_OR_RETURN(const auto services, api.List("/apis/apiregistration.k8s.io/v1/apiservices"));
   for (const nlohmann::json& service : services) {
     // Another server has the resources of one that names a Service.
@@ -40,7 +40,7 @@ absl::Status ReadEveryResource(const drill::KubeApi& api, std::set<std::string>*
     const std::string path =
         (group.empty() ? "/api/" : "/apis/" + group + "/") + kube::TextAt(service, "spec.version");
     if (done->contains(path)) continue;
-    ASSIGN_OR_RETURN(const drill::KubeApi::Answer listed, api.Ask(path));
+    ASSIGN_OR_RETURN(const web::Response listed, api.Ask(path));
     // One of a deleted CRD lists nothing.
     const auto resources = nlohmann::json::parse(listed.body, nullptr, /*allow_exceptions=*/false);
     for (const nlohmann::json& resource : kube::ListAt(resources, "resources"))
@@ -67,17 +67,17 @@ absl::StatusOr<ApiClient> ConnectApi(const engine::Fleet& fleet, const std::stri
   ASSIGN_OR_RETURN(auto tunnel,
                    engine::Tunnel::Open(fleet.remote(destination), server.address, server.port));
   const std::string url = "https://" + tunnel->address();
-  const std::string& header = admin->credentials.authorization;
   return ApiClient{std::move(tunnel),
-                   drill::KubeApi(url, header.substr(header.find(' ') + 1),
-                                  {.ca_pem = admin->ca_pem,
-                                   .cert_pem = admin->credentials.certificate_pem,
-                                   .key_pem = admin->credentials.key_pem,
-                                   .server_name = "kubernetes",
-                                   .skip_verify = admin->skip_tls_verify})};
+                   apiserver::Client({.url = url,
+                                      .authorization = admin->credentials.authorization,
+                                      .tls = {.ca_pem = admin->ca_pem,
+                                              .cert_pem = admin->credentials.certificate_pem,
+                                              .key_pem = admin->credentials.key_pem,
+                                              .server_name = "kubernetes",
+                                              .skip_verify = admin->skip_tls_verify}})};
 }
 
-absl::Status IsReady(const drill::KubeApi& api) {
+absl::Status IsReady(const apiserver::Client& api) {
   const auto ready = api.Ask("/readyz");
   if (!ready.ok()) {
     return base::Annotate(ready.status(), "its API server does not respond");
@@ -87,7 +87,7 @@ absl::Status IsReady(const drill::KubeApi& api) {
                           ready->status, drill::FailedChecks(ready->body));
 }
 
-absl::Status AwaitReading(const engine::Fleet& fleet, const drill::KubeApi& api) {
+absl::Status AwaitReading(const engine::Fleet& fleet, const apiserver::Client& api) {
   std::set<std::string> done;
   return fleet.Await([&] {
     RETURN_IF_ERROR(IsReady(api));

@@ -6,14 +6,14 @@
 #include <string>
 
 #include "absl/status/statusor.h"
-#include "drill/kube_api.h"
+#include "apiserver/client.h"
 #include "engine/fleet.h"
 
 namespace recover {
 
 struct ApiClient {
   std::unique_ptr<engine::Tunnel> tunnel;
-  drill::KubeApi api;
+  apiserver::Client api;
 };
 
 // Requires `setup.api_server`. `files` are the host's.
@@ -21,10 +21,10 @@ absl::StatusOr<ApiClient> ConnectApi(const engine::Fleet& fleet, const std::stri
                                      const engine::Setup& setup, const engine::FileSet& files);
 
 // One attempt. Unavailable, with the checks that fail.
-absl::Status IsReady(const drill::KubeApi& api);
+absl::Status IsReady(const apiserver::Client& api);
 
 // Until it is ready, and has read from its member for every resource that it stores. Each has a
 // connection that backs off by itself, so /readyz passes up to minutes earlier.
-absl::Status AwaitReading(const engine::Fleet& fleet, const drill::KubeApi& api);
+absl::Status AwaitReading(const engine::Fleet& fleet, const apiserver::Client& api);
 
 }  // namespace recover

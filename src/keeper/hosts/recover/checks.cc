@@ -8,10 +8,10 @@
 #include <nlohmann/json.hpp>
 #include <set>
 
+#include "apiserver/client.h"
 #include "base/status.h"
 #include "base/time_text.h"
 #include "drill/kube.h"
-#include "drill/kube_api.h"
 #include "kube/object.h"
 #include "provision/keeper_steps.h"
 #include "recover/api_server.h"
@@ -33,7 +33,7 @@ absl::StatusOr<ApiClient> ApiOfMember(const engine::Fleet& fleet, const Member& 
 }
 
 using Renewals = std::map<std::string, json>;  // by the lease's name
-absl::StatusOr<Renewals> RenewalsIn(const drill::KubeApi& api, const std::string& ns) {
+absl::StatusOr<Renewals> RenewalsIn(const apiserver::Client& api, const std::string& ns) {
   ASSIGN_OR_RETURN(const std::vector<json> leases,
                    api.List("/apis/coordination.k8s.io/v1/namespaces/" + ns + "/leases"));
   Renewals renewals;
@@ -61,7 +61,7 @@ bool WasDownBefore(const json& node, catalog::Time time) {
 }
 
 // A restored lease looks as fresh as it was, so only a change shows that its holder lives.
-absl::Status HaveRenewed(const drill::KubeApi& api, const std::string& ns, Renewals before,
+absl::Status HaveRenewed(const apiserver::Client& api, const std::string& ns, Renewals before,
                          const std::set<std::string>& holders, std::string_view advice) {
   ASSIGN_OR_RETURN(Renewals now, RenewalsIn(api, ns));
   std::set<std::string> silent;
@@ -73,7 +73,7 @@ absl::Status HaveRenewed(const drill::KubeApi& api, const std::string& ns, Renew
                           silent.size(), holders.size(), SomeOf(silent), advice);
 }
 
-absl::Status CheckWrite(const drill::KubeApi& api, const std::string& name) {
+absl::Status CheckWrite(const apiserver::Client& api, const std::string& name) {
   const std::string path = "/api/v1/namespaces/kube-system/configmaps";
   RETURN_IF_ERROR(api.Create(path, {{"metadata", {{"name", name}}}}));
   RETURN_IF_ERROR(api.Get(path + "/" + name).status());
@@ -189,7 +189,7 @@ class Checker {
         })) {
       return;
     }
-    const drill::KubeApi& api = clients.front()->api;
+    const apiserver::Client& api = clients.front()->api;
     const auto leaders = RenewalsIn(api, "kube-system"), nodes = RenewalsIn(api, "kube-node-lease");
 
     // Each API server has an encryption configuration of its own.
@@ -215,7 +215,7 @@ class Checker {
   }
 
  private:
-  static absl::StatusOr<std::string> ListCustomResources(const drill::KubeApi& api) {
+  static absl::StatusOr<std::string> ListCustomResources(const apiserver::Client& api) {
     ASSIGN_OR_RETURN(const drill::KubeObjects found, drill::ListObjects(api, /*custom_only=*/true));
     if (!found.failures.empty()) {
       return absl::DataLossError(fmt::format("{}", fmt::join(found.failures, "; ")));
@@ -226,7 +226,7 @@ class Checker {
         found.skipped.empty() ? "" : "; not checked: ", fmt::join(found.skipped, ", "));
   }
 
-  absl::StatusOr<std::string> CheckNodes(const drill::KubeApi& api, const Renewals& before,
+  absl::StatusOr<std::string> CheckNodes(const apiserver::Client& api, const Renewals& before,
                                          const std::vector<const Member*>& servers,
                                          const Journal& journal) const {
     ASSIGN_OR_RETURN(const std::vector<json> nodes, api.List("/api/v1/nodes"));
@@ -294,13 +294,13 @@ json NodePatch(const json& old_node, const json& node) {
 }
 
 // Without a controlPlaneEndpoint, kubeadm has put the first node's address into these.
-absl::Status CorrectEndpoint(const drill::KubeApi& api, const Seat& seat, const Renames& moved,
+absl::Status CorrectEndpoint(const apiserver::Client& api, const Seat& seat, const Renames& moved,
                              absl::FunctionRef<void(const std::string&)> note) {
   for (const auto& [name, key] :
        {std::pair("kube-public/configmaps/cluster-info", "kubeconfig"),
         std::pair("kube-system/configmaps/kube-proxy", "kubeconfig.conf")}) {
     const std::string path = std::string("/api/v1/namespaces/") + name;
-    ASSIGN_OR_RETURN(const drill::KubeApi::Answer found, api.Ask(path));
+    ASSIGN_OR_RETURN(const web::Response found, api.Ask(path));
     if (found.status == 404) continue;
     ASSIGN_OR_RETURN(const json map, api.Get(path));
     const json& data = At(map, "data");

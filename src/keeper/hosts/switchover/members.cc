@@ -142,9 +142,9 @@ absl::Status ApiServerIsReady(const Fleet& fleet, const Node& node) {
   return recover::IsReady(server.api);
 }
 
-absl::StatusOr<nlohmann::json> ReadKubeadmConfig(const drill::KubeApi& api) {
+absl::StatusOr<nlohmann::json> ReadKubeadmConfig(const apiserver::Client& api) {
   constexpr long kNoSuchObject = 404;
-  ASSIGN_OR_RETURN(const drill::KubeApi::Answer answer, api.Ask(kKubeadmConfigPath));
+  ASSIGN_OR_RETURN(const web::Response answer, api.Ask(kKubeadmConfigPath));
   if (answer.status == kNoSuchObject) return absl::StatusOr<nlohmann::json>(absl::in_place);
   return api.Get(kKubeadmConfigPath);
 }

@@ -5,7 +5,7 @@
 #include <span>
 
 #include "absl/status/statusor.h"
-#include "drill/kube_api.h"
+#include "apiserver/client.h"
 #include "engine/fleet.h"
 #include "engine/survey.h"
 #include "switchover/server.h"
@@ -24,7 +24,7 @@ absl::StatusOr<bool> IsDowngrading(const engine::Fleet& fleet, const engine::Nod
 // OK if the host has none.
 absl::Status ApiServerIsReady(const engine::Fleet& fleet, const engine::Node& node);
 // The ConfigMap; null if the cluster has none.
-absl::StatusOr<nlohmann::json> ReadKubeadmConfig(const drill::KubeApi& api);
+absl::StatusOr<nlohmann::json> ReadKubeadmConfig(const apiserver::Client& api);
 // Grants and revokes a lease, which changes no key.
 absl::Status TryWrite(const engine::Fleet& fleet, const engine::Node& node);
 

@@ -9,9 +9,9 @@
 #include <utility>
 #include <vector>
 
+#include "apiserver/client.h"
 #include "base/mutex.h"
 #include "base/status.h"
-#include "text/escape.h"
 #include "undelete/exec_plugin.h"
 #include "web/client.h"
 
@@ -20,22 +20,22 @@ namespace {
 
 using Steady = std::chrono::steady_clock;
 
-constexpr base::Duration kRequestTimeout = std::chrono::seconds(70);  // the server's is 60
-constexpr size_t kResponseBytesMax = size_t{64} << 20;
-
-// An object, a Status, or the beginning of what a proxy sent instead.
-Json BodyOf(const std::string& text) {
-  constexpr size_t kQuotedBytesMax = 200;
-  bool too_deep = false;
-  const auto limit = [&](int depth, Json::parse_event_t, Json&) {
-    too_deep = too_deep || depth > 2 * kube::kNestingMax;
-    return !too_deep;
-  };
-  Json body = Json::parse(text, limit, /*allow_exceptions=*/false);
-  if (body.is_object() && !too_deep) return body;
-  // Truncated JSON may be a Secret.
-  return {{"message", text.starts_with('{') ? "the response is malformed"
-                                            : text::Escape(text.substr(0, kQuotedBytesMax))}};
+apiserver::Access AccessOf(const Kubeconfig& config, const Credentials& credentials) {
+  apiserver::Access access{.url = config.server,
+                           .authorization = credentials.authorization,
+                           .tls = {.ca_pem = config.ca_pem,
+                                   .cert_pem = credentials.certificate_pem,
+                                   .key_pem = credentials.key_pem,
+                                   .server_name = config.tls_server_name,
+                                   .skip_verify = config.skip_tls_verify,
+                                   .ca_setting = "the kubeconfig's certificate-authority"},
+                           .headers = config.impersonation,
+                           .connect_timeout = std::chrono::seconds(10)};
+  access.headers.emplace_back("Accept: application/json");
+  if (!config.proxy_url.empty()) access.proxy = config.proxy_url;
+  // Go leaves the name to a SOCKS proxy, which may be the only one that knows it.
+  if (config.proxy_url.starts_with("socks5://")) access.proxy->insert(6, "h");
+  return access;
 }
 
 class HttpApi final : public Api {
@@ -141,38 +141,18 @@ class HttpApi final : public Api {
   }
 
   Attempt Send(const Request& request, const Credentials& credentials) {
-    web::Request sent{.method = request.method,
-                      .url = config_.server + request.path,
-                      .headers = config_.impersonation,
-                      .body = request.body,
-                      .body_bytes_max = kResponseBytesMax,
-                      .timeout = kRequestTimeout,
-                      .tls = {.ca_pem = config_.ca_pem,
-                              .cert_pem = credentials.certificate_pem,
-                              .key_pem = credentials.key_pem,
-                              .server_name = config_.tls_server_name,
-                              .skip_verify = config_.skip_tls_verify,
-                              .ca_setting = "the kubeconfig's certificate-authority"}};
-    if (!config_.proxy_url.empty()) sent.proxy = config_.proxy_url;
-    // Go leaves the name to a SOCKS proxy, which may be the only one that knows it.
-    if (config_.proxy_url.starts_with("socks5://")) sent.proxy->insert(6, "h");
-    sent.headers.insert(sent.headers.end(),
-                        {"Accept: application/json", "User-Agent: engram-keeper"});
-    if (!credentials.authorization.empty()) {
-      sent.headers.push_back("Authorization: " + credentials.authorization);
-    }
-    if (!request.content_type.empty())
-      sent.headers.push_back("Content-Type: " + request.content_type);
-
-    const absl::StatusOr<web::Response> got = http_.Send(sent);
+    const absl::StatusOr<web::Response> got =
+        client_.With(AccessOf(config_, credentials))
+            .Send({request.method, request.path, request.content_type, request.body});
     if (!got.ok()) return {.error = std::string(base::Message(got.status()))};
     const long seconds = std::strtol(std::string(got->Header("retry-after")).c_str(), nullptr, 10);
-    return {.response = {.status = static_cast<int>(got->status), .body = BodyOf(got->body)},
+    return {.response = {.status = static_cast<int>(got->status),
+                         .body = apiserver::BodyOf(*got, 2 * kube::kNestingMax)},
             .retry_after = std::chrono::seconds(std::clamp(seconds, 0L, 3600L))};
   }
 
   const Kubeconfig config_;
-  web::Client http_;
+  const apiserver::Client client_{apiserver::Access{}};  // holds the connections
   const ApiOptions options_;
 
   base::Mutex mutex_;

@@ -1,4 +1,5 @@
-// Requests to a Kubernetes API server. Blocking; thread-safe.
+// Requests with a kubeconfig's credentials, repeated while the API server throttles or is away.
+// Blocking; thread-safe.
 #pragma once
 
 #include <functional>

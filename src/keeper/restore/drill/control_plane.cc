@@ -95,9 +95,25 @@ bool IsReady(const json& node) {
   return false;
 }
 
+// Readable for the owner only.
+absl::Status WriteKubeconfig(base::Files& files, const std::string& path,
+                             const apiserver::Access& access) {
+  const std::string token = access.authorization.substr(access.authorization.find(' ') + 1);
+  const json config = {
+      {"apiVersion", "v1"},
+      {"kind", "Config"},
+      {"current-context", "drill"},
+      {"clusters",
+       {{{"name", "drill"},
+         {"cluster", {{"server", access.url}, {"certificate-authority", access.tls.ca_file}}}}}},
+      {"users", {{{"name", "drill"}, {"user", {{"token", token}}}}}},
+      {"contexts", {{{"name", "drill"}, {"context", {{"cluster", "drill"}, {"user", "drill"}}}}}}};
+  return base::WriteFileAtomically(files, path, config.dump(2), 0600);
+}
+
 }  // namespace
 
-ControlPlane::ControlPlane(base::Files& files, base::Clock& clock, const KubeApi& api,
+ControlPlane::ControlPlane(base::Files& files, base::Clock& clock, const apiserver::Client& api,
                            const ControlPlanePrograms& programs, base::Duration timeout)
     : files_(files),
       clock_(clock),
@@ -107,7 +123,7 @@ ControlPlane::ControlPlane(base::Files& files, base::Clock& clock, const KubeApi
       began_(clock.Wall()) {}
 
 absl::StatusOr<std::unique_ptr<ControlPlane>> ControlPlane::Start(
-    base::Files& files, base::Clock& clock, const KubeApi& api,
+    base::Files& files, base::Clock& clock, const apiserver::Client& api,
     const ControlPlanePrograms& programs, const std::string& scratch_dir, base::Duration timeout) {
   std::unique_ptr<ControlPlane> plane(new ControlPlane(files, clock, api, programs, timeout));
   RETURN_IF_ERROR(plane->StartAll(scratch_dir));
@@ -117,7 +133,7 @@ absl::StatusOr<std::unique_ptr<ControlPlane>> ControlPlane::Start(
 absl::Status ControlPlane::StartAll(const std::string& scratch_dir) {
   const auto in_scratch = [&](const char* name) { return base::JoinPath(scratch_dir, name); };
   const std::string kubeconfig = in_scratch("kubeconfig");
-  RETURN_IF_ERROR(api_.WriteKubeconfig(files_, kubeconfig));
+  RETURN_IF_ERROR(WriteKubeconfig(files_, kubeconfig, api_.access()));
   if (!programs_.controller_manager.empty()) {
     // Only the controllers that the checks need: others would look after clouds and volumes.
     RETURN_IF_ERROR(StartOne(programs_.controller_manager,

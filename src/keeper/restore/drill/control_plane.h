@@ -8,10 +8,10 @@
 #include <vector>
 
 #include "absl/status/statusor.h"
+#include "apiserver/client.h"
 #include "base/clock.h"
 #include "base/files.h"
 #include "drill/child.h"
-#include "drill/kube_api.h"
 
 namespace drill {
 
@@ -27,7 +27,7 @@ class ControlPlane {
  public:
   // `api` outlives it. NotFound when a program cannot be started.
   static absl::StatusOr<std::unique_ptr<ControlPlane>> Start(base::Files& files, base::Clock& clock,
-                                                             const KubeApi& api,
+                                                             const apiserver::Client& api,
                                                              const ControlPlanePrograms& programs,
                                                              const std::string& scratch_dir,
                                                              base::Duration timeout);
@@ -42,7 +42,7 @@ class ControlPlane {
   absl::StatusOr<std::string> CheckDeployment();
 
  private:
-  ControlPlane(base::Files& files, base::Clock& clock, const KubeApi& api,
+  ControlPlane(base::Files& files, base::Clock& clock, const apiserver::Client& api,
                const ControlPlanePrograms& programs, base::Duration timeout);
   absl::Status StartAll(const std::string& scratch_dir);
   absl::Status StartOne(const std::string& program, const std::vector<std::string>& arguments,
@@ -53,7 +53,7 @@ class ControlPlane {
 
   base::Files& files_;
   base::Clock& clock_;
-  const KubeApi& api_;
+  const apiserver::Client& api_;
   const ControlPlanePrograms programs_;
   const base::Duration timeout_;
   base::Duration began_{0};  // wall clock

@@ -398,7 +398,7 @@ class Drill {
     if (options_.control_plane.Any()) CheckControlPlane(apiserver->api());
   }
 
-  void CheckControlPlane(const KubeApi& api) {
+  void CheckControlPlane(const apiserver::Client& api) {
     std::unique_ptr<ControlPlane> plane;
     const bool started =
         Do("control plane starts", "control plane", [&]() -> absl::StatusOr<std::string> {

@@ -93,7 +93,8 @@ ListedKind KindOfDefinition(const json& definition) {
 }
 
 // Names of the resources of a group version that can be listed.
-absl::StatusOr<std::vector<std::string>> ListableOf(const KubeApi& api, const std::string& prefix) {
+absl::StatusOr<std::vector<std::string>> ListableOf(const apiserver::Client& api,
+                                                    const std::string& prefix) {
   ASSIGN_OR_RETURN(const json list, api.Get(prefix));
   std::vector<std::string> names;
   for (const json& resource : list.value("resources", json::array())) {
@@ -106,7 +107,7 @@ absl::StatusOr<std::vector<std::string>> ListableOf(const KubeApi& api, const st
 }
 
 // Every kind that is stored in etcd. What cannot be looked into goes to `out`.
-absl::StatusOr<std::vector<ListedKind>> StoredKinds(const KubeApi& api, bool custom_only,
+absl::StatusOr<std::vector<ListedKind>> StoredKinds(const apiserver::Client& api, bool custom_only,
                                                     KubeObjects* out) {
   // Where these two cannot be listed, that is reported with the other kinds below.
   const auto list = [&](const char* path) { return api.List(path).value_or(std::vector<json>()); };
@@ -167,14 +168,14 @@ struct KubeApiserver::Impl {
   base::Clock& clock;
   KubeOptions options;
   std::unique_ptr<Child> child;
-  KubeApi api;
+  apiserver::Client api;
   std::string version;
 };
 
 KubeApiserver::KubeApiserver(std::unique_ptr<Impl> impl) : impl_(std::move(impl)) {}
 KubeApiserver::~KubeApiserver() = default;
 const std::string& KubeApiserver::version() const { return impl_->version; }
-const KubeApi& KubeApiserver::api() const { return impl_->api; }
+const apiserver::Client& KubeApiserver::api() const { return impl_->api; }
 
 absl::StatusOr<std::unique_ptr<KubeApiserver>> KubeApiserver::Start(base::Files& files,
                                                                     base::Clock& clock,
@@ -194,8 +195,9 @@ absl::StatusOr<std::unique_ptr<KubeApiserver>> KubeApiserver::Start(base::Files&
   ASSIGN_OR_RETURN(const int port, FreePort());
   // Another user may take the port first, and must not get the token: only the certificate that the
   // API server writes for itself is trusted.
-  const KubeApi api(fmt::format("https://127.0.0.1:{}", port), token,
-                    {.ca_file = in_scratch("kube-certs/apiserver.crt")});
+  const apiserver::Client api({.url = fmt::format("https://127.0.0.1:{}", port),
+                               .authorization = "Bearer " + token,
+                               .tls = {.ca_file = in_scratch("kube-certs/apiserver.crt")}});
   auto impl = std::unique_ptr<Impl>(new Impl{files, clock, options, nullptr, api, {}});
   std::vector<std::string> arguments = {
       "--etcd-servers=" + options.etcd_endpoint,
@@ -247,7 +249,7 @@ absl::StatusOr<KubeObjects> KubeApiserver::ListEverything() {
   return ListObjects(impl_->api, /*custom_only=*/false);
 }
 
-absl::StatusOr<KubeObjects> ListObjects(const KubeApi& api, bool custom_only) {
+absl::StatusOr<KubeObjects> ListObjects(const apiserver::Client& api, bool custom_only) {
   KubeObjects out;
   ASSIGN_OR_RETURN(const std::vector<ListedKind> kinds, StoredKinds(api, custom_only, &out));
   for (const auto& [path, name, needs_webhook] : kinds) {
@@ -269,7 +271,7 @@ absl::StatusOr<KubeObjects> ListObjects(const KubeApi& api, bool custom_only) {
 }
 
 absl::StatusOr<std::string> KubeApiserver::CheckInformer(int64_t revision) {
-  ASSIGN_OR_RETURN(const KubeApi::Answer watch,
+  ASSIGN_OR_RETURN(const web::Response watch,
                    impl_->api.Ask(fmt::format(
                        "/api/v1/namespaces?watch=true&resourceVersion={}&timeoutSeconds={}",
                        revision, kInformerSeconds)));

@@ -10,10 +10,10 @@
 #include <vector>
 
 #include "absl/status/statusor.h"
+#include "apiserver/client.h"
 #include "base/clock.h"
 #include "base/files.h"
 #include "drill/child.h"
-#include "drill/kube_api.h"
 
 namespace drill {
 
@@ -36,7 +36,7 @@ struct KubeObjects {
 };
 
 // Lists every kind of every API group page by page, or only custom resources and their definitions.
-absl::StatusOr<KubeObjects> ListObjects(const KubeApi& api, bool custom_only);
+absl::StatusOr<KubeObjects> ListObjects(const apiserver::Client& api, bool custom_only);
 
 // The lines of a /readyz that failed that name what is not ready.
 std::string FailedChecks(std::string_view body);
@@ -50,7 +50,7 @@ class KubeApiserver {
                                                               const KubeOptions& options);
   ~KubeApiserver();
   const std::string& version() const;
-  const KubeApi& api() const;
+  const apiserver::Client& api() const;
   // Lists every kind of every API group, custom resources included, page by page.
   absl::StatusOr<KubeObjects> ListEverything();
   // Asks as a client does that knows everything up to `revision` of the lost cluster: its watch has
