@@ -14,6 +14,22 @@ set(ENGRAM_WING_keeper/front common storage keeper/settings keeper/store keeper/
 # Single links against those rules, as LIBRARY:DEPENDENCY. Add none.
 set(ENGRAM_LINKS_ACROSS_WINGS config:vault)
 
+# Outside keeper/store, only these may include `ledger`, `depot` or `stores`; docs/decisions/0225-who-sees-below-the-repository.md says why.
+set(ENGRAM_SEES_BELOW_REPOSITORY agent capture imports restore provision protocol ops)
+
+# The headers of `repository` need those three, so no include root can hide them.
+function(engram_check_stays_above_repository library)
+  get_target_property(folder ${library} SOURCE_DIR)
+  file(GLOB files ${folder}/*.h ${folder}/*.cc)
+  list(FILTER files EXCLUDE REGEX "_test\\.(cc|h)$")
+  foreach(file ${files})
+    file(STRINGS ${file} line REGEX "^#include \"(ledger|depot|stores)/" LIMIT_COUNT 1)
+    if(line)
+      message(FATAL_ERROR "${file} has ${line}, but ${library} may use only repository, catalog and maintenance: see src/keeper/store/README.md")
+    endif()
+  endforeach()
+endfunction()
+
 function(engram_check_wings)
   get_property(libraries GLOBAL PROPERTY ENGRAM_LIBRARIES)
   foreach(library ${libraries})
@@ -24,6 +40,9 @@ function(engram_check_wings)
   foreach(library ${libraries})
     set(wing ${wing_of_${library}})
     set(allowed ${wing} ${ENGRAM_WING_${wing}})
+    if(NOT wing STREQUAL "keeper/store" AND NOT library IN_LIST ENGRAM_SEES_BELOW_REPOSITORY)
+      engram_check_stays_above_repository(${library})
+    endif()
     get_target_property(private ${library} LINK_LIBRARIES)
     get_target_property(public ${library} INTERFACE_LINK_LIBRARIES)
     foreach(used IN LISTS private public)
