@@ -33,6 +33,8 @@ list(APPEND ENGRAM_WARNINGS -Wno-cpp)
 
 # Clang accepts a precompiled header only with the same threading flag, and ccache can keep one only without a timestamp.
 add_compile_options(-pthread "$<$<COMPILE_LANG_AND_ID:CXX,Clang>:SHELL:-Xclang -fno-pch-timestamp>")
+# GCC's first garbage collection comes at 1 GiB instead of 128 MiB, which most files never reach.
+add_compile_options($<$<COMPILE_LANG_AND_ID:CXX,GNU>:--param=ggc-min-heapsize=1048576>)
 
 # Headers that nearly every file reads, parsed once: a third of a cold build was reading them. The debug preset is built without, so an
 # include that is missing is still found.
@@ -44,29 +46,29 @@ function(engram_precompiled name)
   target_compile_options(${name} PRIVATE ${ENGRAM_WARNINGS} ${arg_OPTIONS})
   target_precompile_headers(${name} PRIVATE ${arg_HEADERS})
 endfunction()
-set(ENGRAM_COMMON_HEADERS <algorithm> <array> <atomic> <chrono> <condition_variable> <cstdint> <cstring> <deque> <functional> <map> <memory> <mutex> <optional> <set>
-    <span> <string> <string_view> <thread> <unordered_map> <utility> <variant> <vector> <absl/functional/any_invocable.h> <absl/functional/function_ref.h>
-    <absl/status/status.h> <absl/status/statusor.h> <fmt/format.h> <google/protobuf/message.h> <google/protobuf/generated_message_util.h>
+set(ENGRAM_COMMON_HEADERS <algorithm> <array> <atomic> <chrono> <condition_variable> <cstdint> <cstring> <deque> <filesystem> <functional> <future> <map> <memory> <mutex> <optional> <set>
+    <span> <sstream> <string> <string_view> <thread> <unordered_map> <utility> <variant> <vector> <absl/functional/any_invocable.h> <absl/functional/function_ref.h>
+    <absl/status/status.h> <absl/status/statusor.h> <fmt/format.h> <fmt/ranges.h> <google/protobuf/message.h> <google/protobuf/generated_message_util.h>
     <google/protobuf/repeated_field.h> <google/protobuf/unknown_field_set.h> <nlohmann/json.hpp>)
 # Tests spend their time in the libraries: optimising their own code costs more time than it saves.
-set(ENGRAM_TEST_OPTIONS $<$<CONFIG:Release,Sanitize>:-O0> $<$<CONFIG:Release>:-g0>)
+set(ENGRAM_TEST_OPTIONS $<$<CONFIG:Release,Sanitize>:-O0>)
 if(ENGRAM_UNITY)
   set(common_libraries absl::any_invocable absl::function_ref absl::status absl::statusor fmt::fmt protobuf::libprotobuf nlohmann_json::nlohmann_json)
   engram_precompiled(engram_common_headers LINK ${common_libraries} HEADERS ${ENGRAM_COMMON_HEADERS})
   engram_precompiled(engram_unoptimized_headers LINK ${common_libraries} OPTIONS -O0 HEADERS ${ENGRAM_COMMON_HEADERS})
   # GCC 14 rejects a header that was precompiled at another optimisation level.
-  engram_precompiled(engram_lightly_optimized_headers LINK ${common_libraries} OPTIONS -O1 HEADERS ${ENGRAM_COMMON_HEADERS})
+  engram_precompiled(engram_lightly_optimized_headers LINK ${common_libraries} OPTIONS -Og HEADERS ${ENGRAM_COMMON_HEADERS})
 endif()
 if(ENGRAM_UNITY AND BUILD_TESTING)
   engram_precompiled(engram_test_headers LINK ${common_libraries} GTest::gmock OPTIONS ${ENGRAM_TEST_OPTIONS}
                      HEADERS ${ENGRAM_COMMON_HEADERS} <gmock/gmock.h> <gtest/gtest.h>)
 endif()
 
-# Ten files of a target are compiled as one: what they share is parsed and instantiated once, which halves a cold build. So names of a target's
-# unnamed namespaces may not meet; a file that must stay alone sets SKIP_UNITY_BUILD_INCLUSION. The debug preset compiles each file by itself,
-# which is quicker for one change and finds missing includes.
+# Up to `files_max` files of a target are compiled as one: what they share is parsed and instantiated once, which more than halves a cold build.
+# So names of a target's unnamed namespaces may not meet; a file that must stay alone sets SKIP_UNITY_BUILD_INCLUSION. The debug preset compiles
+# each file by itself, which is quicker for one change and finds missing includes.
 # CMake's own unity files name their parts by absolute path, so ccache would miss in every other checkout.
-function(engram_unite target)
+function(engram_unite target files_max)
   if(NOT ENGRAM_UNITY)
     return()
   endif()
@@ -84,9 +86,9 @@ function(engram_unite target)
     endif()
   endforeach()
   list(LENGTH includes count)
-  foreach(first RANGE 0 ${count} 10)
+  foreach(first RANGE 0 ${count} ${files_max})
     if(first LESS count)
-      list(SUBLIST includes ${first} 10 batch)
+      list(SUBLIST includes ${first} ${files_max} batch)
       string(JOIN "" text ${batch})
       set(unit ${CMAKE_CURRENT_BINARY_DIR}/${target}_unity_${first}.cc)
       file(CONFIGURE OUTPUT ${unit} CONTENT "${text}" @ONLY)
@@ -106,16 +108,16 @@ set(ENGRAM_OPTIMIZED base wal raft bolt mvcc member vault catalog ledger depot t
 
 # How our own code is compiled: warnings, and the headers above. For tests engram_compile_test.
 # A folder sets ENGRAM_MOSTLY_WAITS if its code mostly waits for stores, servers or a person, and its loops over data are in the libraries below it.
-# GCC compiles that much faster at -O1.
+# -Og still inlines and allocates registers, and generates code in half the time of -O1.
 function(engram_compile target)
-  engram_unite(${target})
+  engram_unite(${target} 45)
   target_compile_options(${target} PRIVATE ${ENGRAM_WARNINGS})
   set(headers engram_common_headers)
   if(CMAKE_BUILD_TYPE STREQUAL "Sanitize" AND NOT target IN_LIST ENGRAM_OPTIMIZED)
     target_compile_options(${target} PRIVATE -O0)
     set(headers engram_unoptimized_headers)
   elseif(CMAKE_BUILD_TYPE STREQUAL "Release" AND ENGRAM_MOSTLY_WAITS)
-    target_compile_options(${target} PRIVATE -O1)
+    target_compile_options(${target} PRIVATE -Og)
     set(headers engram_lightly_optimized_headers)
   endif()
   if(TARGET ${headers})
@@ -123,7 +125,7 @@ function(engram_compile target)
   endif()
 endfunction()
 function(engram_compile_test target)
-  engram_unite(${target})
+  engram_unite(${target} 10)
   target_compile_options(${target} PRIVATE ${ENGRAM_WARNINGS} ${ENGRAM_TEST_OPTIONS})
   if(TARGET engram_test_headers)
     target_precompile_headers(${target} REUSE_FROM engram_test_headers)

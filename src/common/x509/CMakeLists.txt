@@ -1,1 +1,2 @@
+set(ENGRAM_MOSTLY_WAITS ON)
 engram_library(x509 DEPS base EXTERNAL OpenSSL::Crypto)

@@ -1,3 +1,4 @@
+set(ENGRAM_MOSTLY_WAITS ON)
 find_library(YAML_LIBRARY yaml REQUIRED)
 add_library(engram_notify STATIC notify.cc)
 target_link_libraries(engram_notify PUBLIC base)

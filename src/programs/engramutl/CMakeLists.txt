@@ -4,6 +4,7 @@ target_include_directories(engramutl_cli PUBLIC ${CMAKE_CURRENT_SOURCE_DIR}/../e
 target_link_libraries(engramutl_cli PUBLIC base)
 engram_compile(engramutl_cli)
 
+set(ENGRAM_MOSTLY_WAITS ON)
 # The snapshot commands, which engramctl offers too.
 add_library(engramutl_snapshot STATIC invocation.cc print.cc snapshot.cc)
 target_include_directories(engramutl_snapshot INTERFACE ${CMAKE_CURRENT_SOURCE_DIR}/..)

@@ -1,3 +1,4 @@
+set(ENGRAM_MOSTLY_WAITS ON)
 find_package(pugixml REQUIRED)
 engram_library(stores DEPS base vault EXTERNAL absl::any_invocable absl::cord absl::function_ref OpenSSL::SSL
                nlohmann_json::nlohmann_json pugixml::pugixml TEST_DEPS stores_testing test_support)
