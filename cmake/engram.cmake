@@ -44,7 +44,7 @@ function(engram_precompiled name)
   add_library(${name} OBJECT EXCLUDE_FROM_ALL ${CMAKE_BINARY_DIR}/${name}.cc)
   target_link_libraries(${name} PRIVATE ${arg_LINK})
   target_compile_options(${name} PRIVATE ${ENGRAM_WARNINGS} ${arg_OPTIONS})
-  target_precompile_headers(${name} PRIVATE ${arg_HEADERS})
+  target_precompile_headers(${name} PRIVATE ${arg_HEADERS} ${PROJECT_SOURCE_DIR}/cmake/precompiled.h)
 endfunction()
 set(ENGRAM_COMMON_HEADERS <algorithm> <array> <atomic> <chrono> <condition_variable> <cstdint> <cstring> <deque> <filesystem> <functional> <future> <map> <memory> <mutex> <optional> <set>
     <span> <sstream> <string> <string_view> <thread> <unordered_map> <utility> <variant> <vector> <absl/functional/any_invocable.h> <absl/functional/function_ref.h>
