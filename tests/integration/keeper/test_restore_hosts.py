@@ -30,6 +30,9 @@ def test_times_are_echoed_and_hexadecimal_revisions_refused(r):
     local = (taken + datetime.timedelta(hours=5, minutes=30)).strftime("%Y-%m-%d %H:%M:%S")
     got = r.keeper.ok("get", "/a", "--at", local)
     assert got.out == "1\n" and f"{local} +05:30 ({taken:%Y-%m-%dT%H:%M:%S}Z)" in got.err, got
+    for form in (f"@{int(taken.timestamp())}", f"{taken:%Y%m%dT%H%M%S}Z", f"{local} +05:30", local.split()[1], "0s ago", "now"):
+        assert r.keeper.ok("get", "/a", "--at", form).out == "1\n", form
+    assert "REVISION@DIGEST" in r.keeper.fails(USAGE, "get", "/a", "--at", "2@abc").err
     assert "write 23" in r.keeper.fails(USAGE, "restore", "--to", "0000000000000017", "--data-dir", str(r.folder / "x")).err
 
 

@@ -43,9 +43,9 @@ uint64_t TypedState(const std::string& typed) {
 
 absl::StatusOr<catalog::Target> ParseTargetText(const Context& context, const std::string& typed) {
   if (typed == "latest") return catalog::Target(catalog::Latest{});
-  ASSIGN_OR_RETURN(const std::optional<int64_t> revision,
-                   text::ParseRevision(typed.substr(0, typed.find('@'))));
-  if (typed.find('@') != std::string::npos && (!revision.has_value() || TypedState(typed) == 0)) {
+  const size_t at = typed.find('@', 1);  // a leading one begins a time
+  ASSIGN_OR_RETURN(const std::optional<int64_t> revision, text::ParseRevision(typed.substr(0, at)));
+  if (at != std::string::npos && (!revision.has_value() || TypedState(typed) == 0)) {
     return base::MakeStatus(absl::StatusCode::kInvalidArgument,
                             "\"{}\" is not REVISION@DIGEST, with 16 hex digits",
                             text::Escape(typed));
