@@ -10,8 +10,6 @@ namespace {
 
 using nlohmann::json;
 
-constexpr size_t kResponseBytesMax = size_t{256} << 20;
-constexpr base::Duration kRequestTimeout = std::chrono::seconds(70);  // the server's is 60
 constexpr int kPageObjects = 500;
 constexpr int kStatusNestingMax = 16;
 constexpr long kOk = 200, kCreated = 201, kNotFound = 404, kConflict = 409;
@@ -52,9 +50,9 @@ absl::StatusOr<web::Response> Client::Send(const Request& request) const {
                     .url = access_.url + request.path,
                     .headers = access_.headers,
                     .body = request.body,
-                    .body_bytes_max = kResponseBytesMax,
+                    .body_bytes_max = access_.response_bytes_max,
                     .connect_timeout = access_.connect_timeout,
-                    .timeout = kRequestTimeout,
+                    .timeout = access_.timeout,
                     .tls = access_.tls,
                     .proxy = access_.proxy};
   sent.headers.emplace_back("User-Agent: engram-keeper");

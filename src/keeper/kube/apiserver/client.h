@@ -23,6 +23,8 @@ struct Access {
   std::vector<std::string> headers;  // further ones, such as those that impersonate
   std::optional<std::string> proxy;  // as in web::Request
   base::Duration connect_timeout = std::chrono::minutes(1);  // a tunnel's includes an ssh login
+  base::Duration timeout = std::chrono::minutes(1);
+  size_t response_bytes_max = size_t{256} << 20;
 };
 
 struct Request {

@@ -20,6 +20,9 @@ namespace {
 
 using Steady = std::chrono::steady_clock;
 
+constexpr base::Duration kRequestTimeout = std::chrono::seconds(70);  // the server's is 60
+constexpr size_t kResponseBytesMax = size_t{64} << 20;
+
 apiserver::Access AccessOf(const Kubeconfig& config, const Credentials& credentials) {
   apiserver::Access access{.url = config.server,
                            .authorization = credentials.authorization,
@@ -30,7 +33,9 @@ apiserver::Access AccessOf(const Kubeconfig& config, const Credentials& credenti
                                    .skip_verify = config.skip_tls_verify,
                                    .ca_setting = "the kubeconfig's certificate-authority"},
                            .headers = config.impersonation,
-                           .connect_timeout = std::chrono::seconds(10)};
+                           .connect_timeout = std::chrono::seconds(10),
+                           .timeout = kRequestTimeout,
+                           .response_bytes_max = kResponseBytesMax};
   access.headers.emplace_back("Accept: application/json");
   if (!config.proxy_url.empty()) access.proxy = config.proxy_url;
   // Go leaves the name to a SOCKS proxy, which may be the only one that knows it.
