@@ -21,8 +21,8 @@ extern "C" int LLVMFuzzerTestOneInput(const uint8_t* data, size_t size) {
   };
   const auto time = text::ParseTime(input, std::chrono::seconds(1'798'223'019), zone);
   if (time.ok()) CHECK(!text::TimeWithZone(*time, zone).empty());
-  const auto revision = text::ParseRevision(input);
-  if (revision.ok()) CHECK(revision->value_or(0) >= 0);
+  const auto revision = text::ParseNamedRevision(input);
+  if (revision.ok() && revision->has_value()) CHECK((*revision)->revision >= 0);
   const std::string value = "k8s:enc:" + std::string(input);
   const std::string_view prefix = text::EncryptionPrefixOf(value);
   CHECK(prefix.empty() || (prefix.ends_with(':') && value.starts_with(prefix)));

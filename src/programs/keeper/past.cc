@@ -166,7 +166,7 @@ int RunExport(const Invocation& invocation) {
 }
 
 bool ReadsAsPoint(const std::string& word) {
-  const auto revision = text::ParseRevision(word.substr(0, word.find('@')));
+  const auto revision = text::ParseNamedRevision(word);
   return word == "latest" || !revision.ok() || revision->has_value() ||
          text::ParseTime(word, base::SystemClock().Wall(), text::LocalOffset).ok();
 }

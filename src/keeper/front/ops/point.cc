@@ -10,7 +10,6 @@
 
 #include "agent/evidence.h"
 #include "agent/history.h"
-#include "base/bytes.h"
 #include "base/status.h"
 #include "base/time_text.h"
 #include "catalog/coverage.h"
@@ -36,21 +35,16 @@ namespace {
 
 // Of REVISION@DIGEST; 0 if it is not of that form.
 uint64_t TypedState(const std::string& typed) {
-  const size_t at = typed.find('@');
-  uint64_t state = 0;
-  return at != std::string::npos && base::ParseHex16(typed.substr(at + 1), &state) ? state : 0;
+  return text::ParseNamedRevision(typed)
+      .value_or(std::nullopt)
+      .value_or(text::NamedRevision())
+      .digest;
 }
 
 absl::StatusOr<catalog::Target> ParseTargetText(const Context& context, const std::string& typed) {
   if (typed == "latest") return catalog::Target(catalog::Latest{});
-  const size_t at = typed.find('@', 1);  // a leading one begins a time
-  ASSIGN_OR_RETURN(const std::optional<int64_t> revision, text::ParseRevision(typed.substr(0, at)));
-  if (at != std::string::npos && (!revision.has_value() || TypedState(typed) == 0)) {
-    return base::MakeStatus(absl::StatusCode::kInvalidArgument,
-                            "\"{}\" is not REVISION@DIGEST, with 16 hex digits",
-                            text::Escape(typed));
-  }
-  if (revision.has_value()) return catalog::Target(*revision);
+  ASSIGN_OR_RETURN(const auto named, text::ParseNamedRevision(typed));
+  if (named.has_value()) return catalog::Target(named->revision);
   ASSIGN_OR_RETURN(const catalog::Time time, text::ParseLocalTime(typed, context.env.clock.Wall()));
   // A wrong zone or day must show before anything is restored.
   if (typed != "now" && !base::ParseRfc3339(typed).has_value()) {

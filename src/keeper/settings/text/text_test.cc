@@ -116,5 +116,15 @@ TEST(ParseRevision, NamesTheAmbiguityOfDigitsFromABackupsName) {
               HasSubstr("write 255"));
 }
 
+TEST(ParseNamedRevision, TellsADigestFromOtherUsesOfTheAtSign) {
+  EXPECT_EQ(ParseNamedRevision("17")->value().digest, 0);
+  EXPECT_EQ(ParseNamedRevision("17@00000000000000ff")->value().revision, 17);
+  EXPECT_EQ(ParseNamedRevision("17@00000000000000ff")->value().digest, 255);
+  for (const char* other : {"@1798223019", "@1234567890123456", "rolebinding/ann@example.com"})
+    EXPECT_FALSE(ParseNamedRevision(other)->has_value()) << other;
+  for (const char* bad : {"17@", "17@ff", "17@0000000000000000", "17@00000000000000ff@"})
+    EXPECT_FALSE(ParseNamedRevision(bad).ok()) << bad;
+}
+
 }  // namespace
 }  // namespace text

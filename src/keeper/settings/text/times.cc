@@ -11,6 +11,7 @@
 #include <regex>
 #include <set>
 
+#include "base/bytes.h"
 #include "base/status.h"
 #include "base/time_text.h"
 #include "text/escape.h"
@@ -236,6 +237,19 @@ absl::StatusOr<std::optional<int64_t>> ParseRevision(std::string_view typed) {
       "{} is ambiguous: the names of backups have revisions in hexadecimal; write {} for that "
       "one{}",
       typed, *hex, decimal ? fmt::format(", or {} without the zeros", *decimal) : "");
+}
+
+absl::StatusOr<std::optional<NamedRevision>> ParseNamedRevision(std::string_view typed) {
+  const size_t at = typed.find('@');
+  ASSIGN_OR_RETURN(const std::optional<int64_t> revision, ParseRevision(typed.substr(0, at)));
+  if (!revision.has_value()) return std::optional<NamedRevision>();
+  NamedRevision named{.revision = *revision};
+  if (at != std::string_view::npos &&
+      (!base::ParseHex16(typed.substr(at + 1), &named.digest) || named.digest == 0)) {
+    return base::MakeStatus(absl::StatusCode::kInvalidArgument,
+                            "\"{}\" is not REVISION@DIGEST, with 16 hex digits", Escape(typed));
+  }
+  return std::optional(named);
 }
 
 }  // namespace text

@@ -45,4 +45,11 @@ std::string TimeWithZone(base::Duration time, Zone zone);
 // value, for 16 digits that may have been copied from a backup's name, where they are hexadecimal.
 absl::StatusOr<std::optional<int64_t>> ParseRevision(std::string_view typed);
 
+struct NamedRevision {
+  int64_t revision = 0;
+  uint64_t digest = 0;  // 0 if none was typed
+};
+// As ParseRevision, for REVISION[@DIGEST]. Also InvalidArgument if a revision has a bad digest.
+absl::StatusOr<std::optional<NamedRevision>> ParseNamedRevision(std::string_view typed);
+
 }  // namespace text
