@@ -39,12 +39,6 @@ json BodyOf(const web::Response& response, int nesting_max) {
                                             : text::Escape(text.substr(0, kQuotedBytesMax))}};
 }
 
-Client Client::With(Access access) const {
-  Client other = *this;
-  other.access_ = std::move(access);
-  return other;
-}
-
 absl::StatusOr<web::Response> Client::Send(const Request& request) const {
   web::Request sent{.method = request.method,
                     .url = access_.url + request.path,

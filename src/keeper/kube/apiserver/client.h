@@ -36,11 +36,12 @@ struct Request {
 
 class Client {
  public:
-  explicit Client(Access access) : access_(std::move(access)) {}
+  // Clients with the same `http` share their connections.
+  explicit Client(Access access,
+                  std::shared_ptr<web::Client> http = std::make_shared<web::Client>())
+      : access_(std::move(access)), http_(std::move(http)) {}
 
   const Access& access() const { return access_; }
-  // A client that shares the connections of this one.
-  Client With(Access access) const;
 
   // Any response is a result, also a refusal. Errors as those of web::Client.
   absl::StatusOr<web::Response> Send(const Request& request) const;
@@ -65,7 +66,7 @@ class Client {
   absl::Status ForEachPage(const std::string& path, Use use) const;
 
   Access access_;
-  std::shared_ptr<web::Client> http_ = std::make_shared<web::Client>();
+  std::shared_ptr<web::Client> http_;
 };
 
 // A response's body: an object or a Status. For anything else, such as a proxy's page, an object

@@ -147,7 +147,7 @@ class HttpApi final : public Api {
 
   Attempt Send(const Request& request, const Credentials& credentials) {
     const absl::StatusOr<web::Response> got =
-        client_.With(AccessOf(config_, credentials))
+        apiserver::Client(AccessOf(config_, credentials), http_)
             .Send({request.method, request.path, request.content_type, request.body});
     if (!got.ok()) return {.error = std::string(base::Message(got.status()))};
     const long seconds = std::strtol(std::string(got->Header("retry-after")).c_str(), nullptr, 10);
@@ -157,7 +157,7 @@ class HttpApi final : public Api {
   }
 
   const Kubeconfig config_;
-  const apiserver::Client client_{apiserver::Access{}};  // holds the connections
+  const std::shared_ptr<web::Client> http_ = std::make_shared<web::Client>();
   const ApiOptions options_;
 
   base::Mutex mutex_;
