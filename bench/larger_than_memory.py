@@ -43,6 +43,7 @@ def scan(server: Server, name: str, *command: str) -> dict[str, float]:
                 raise RuntimeError(f"the {name} ended before its measurement, with status {process.returncode}; use a larger db")
         finally:
             process.kill()
+    print(f"{name}: {beside * 1e3:.1f} ms, {at_rest * 1e3:.1f} ms before", file=sys.stderr)
     return {f"p99_before_{name}": at_rest, f"p99_{name}": beside}
 
 
@@ -62,7 +63,7 @@ def measure(server: Server, db_bytes: int, memory: Path) -> dict[str, float]:
         numbers |= scan(server, "snapshot", *etcdctl, "snapshot", "save", f"{elsewhere}/db")
     numbers |= scan(server, "stream", str(built_load()), "stream", f"-endpoint={server.endpoint}")
     # The server goes on with these two when their client has gone.
-    numbers |= scan(server, "range", *etcdctl, "get", "--prefix", "--keys-only", "/")
+    numbers |= scan(server, "range", *etcdctl, "get", "--prefix", "--sort-by=VALUE", "--order=ASCEND", "--limit=1", "/")  # reads every value
     server.kill()
     join(memory, server.start().process.pid)
     numbers |= scan(server, "compaction", *etcdctl, "compact", "--physical", server.get("any")["header"]["revision"])
