@@ -49,8 +49,12 @@ def matches(pattern, command):
     return re.fullmatch(".*".join(map(re.escape, pattern.split("*"))), command)
 
 
+def is_listed(command):
+    return any(matches(pattern, command) for pattern in NOT_RUN)
+
+
 def to_run(page, kind=""):
-    return [command for command in commands_in(read(page)) if re.match(kind, command) and not any(matches(pattern, command) for pattern in NOT_RUN)]
+    return [command for command in commands_in(read(page)) if re.match(kind, command) and not is_listed(command)]
 
 
 def run(command, cwd, env, seconds):
@@ -121,10 +125,10 @@ def test_the_keepers_first_screen_explains_twelve_commands_and_names_the_others(
 
 
 def help_scenario(resolver):
-    """`recover`, `apply` and a static pod need nodes: test_recover.py, test_runbook.py and test_nodes.py have those. test_chart.py has `chart`."""
+    """`apply` and a static pod need nodes: test_runbook.py and test_nodes.py have those. test_chart.py has `chart`."""
     with manual_host(resolver) as host:
         for command in sorted(help_examples(), key=lambda example: " init " in example):
-            if not re.search(r" (protect|recover|switch|apply|chart|--static-pod)( |$)", command):
+            if not is_listed(command) and not re.search(r" (apply|chart|--static-pod)( |$)", command):
                 with host.ready_for(command) as (filled_in, cwd):
                     run(filled_in, cwd, host.env, 120)
 

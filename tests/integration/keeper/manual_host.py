@@ -3,7 +3,6 @@
 It is 02:25 local time. The namespace `shop` was created at 01:55, a Deployment changed at 02:05, and the namespace and a CRD were deleted at 02:17.
 """
 import contextlib
-import copy
 import os
 import re
 import shutil
@@ -100,7 +99,7 @@ class Host:
 
         self.env["GOOD"] = str(at(20, lambda: kube.edit("Deployment", "web", {"spec": {"replicas": 2}})))
         at(8, lambda: (kube.delete_namespace("shop"), kube.remove(key_of("CustomResourceDefinition", "widgets.example.com"))))
-        self.after_the_deletion = copy.deepcopy(kube.objects)
+        self.after_the_deletion = set(kube.objects)
         keeper.stop()
         keeper.env = None
         keeper.ok("backup")
@@ -112,15 +111,15 @@ class Host:
         shutil.copy(self.kube.kubeconfig(), cwd / "admin.conf")
         if self.keeper.recovery.exists():
             write_kit(self.keeper, cwd / "recovery-kit")
-        self.kube.objects = copy.deepcopy(self.after_the_deletion)
+        for key in reversed([key for key in self.kube.objects if key not in self.after_the_deletion]):
+            self.kube.remove(key)
         self.kube.writes.clear()
 
         if command.startswith("engram-keeper init"):
             shutil.rmtree(CONFIG_DIR)
-        if command.startswith("curl") or "status --check" in command:
+        if command.startswith("curl") or "status --check" in command or "undelete" in command:
             self.keeper.start()
         if "--revert" in command:
-            self.keeper.start()
             self.kube.add("Namespace", "shop")
             self.kube.add("Deployment", "web", spec={"replicas": 2})
             self.kube.edit("Deployment", "web", {"spec": {"replicas": 0}})
