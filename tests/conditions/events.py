@@ -150,7 +150,7 @@ def rotate(site):
 
 def upgrade(site):
     """Each member in turn runs the last release, or etcd where that is not built, and then its own program again."""
-    release = CACHE / "release-4f92a9c7/bin/engram"
+    release = CACHE / "release-7bbe8a13/bin/engram"
     own = [(node, node.program) for node in site.cluster.nodes]
     for node, program in [(node, str(release) if release.exists() and not node.is_etcd else server_program("etcd")) for node, _ in own] + own:
         node.stop()

@@ -28,7 +28,7 @@ def test_a_year_in_the_life(new_lab, seed, tmp_path, cleanup):
 
     lab = new_lab(versions=(life.FIRST_VERSION, KUBERNETES_VERSION))
     if life.upgrade_from_the_last_release in events:
-        release = Path(release_program("e091f35", "engram")).parent
+        release = Path(release_program("7bbe8a13", "engram")).parent
         lab.add_image("release", images.engram_image(release)[1])
     shutil.copy(rig.program("etcd", "etcd"), lab.files)
     # A kubelet starts a changed member only after a request to its own API server, which has no member then, has timed out.
@@ -46,7 +46,7 @@ def test_a_year_in_the_life(new_lab, seed, tmp_path, cleanup):
     year.check()
 
 
-def test_the_checks_find_two_faults_of_the_last_release(new_lab, seed, tmp_path, cleanup):
+def test_the_checks_find_two_faults_of_an_earlier_release(new_lab, seed, tmp_path, cleanup):
     lab = new_lab(bin_dir=Path(release_program("e091f35", "engram")).parent).create("etcd")
     shutil.copy(rig.program("etcd", "etcd"), lab.files)
     keepers = ReleasedKeepers(lab)

@@ -130,6 +130,6 @@ def test_members_whose_client_certificates_name_no_host(cluster, tmp_path):
 @pytest.mark.slow
 @pytest.mark.parametrize("old", ["victim", "donors"])
 def test_repair_beside_the_previous_release(old, cluster):
-    previous = release_program("e091f35", "engram")
+    previous = release_program("7bbe8a13", "engram")
     victim = cluster.start_new(3, programs=[previous, None, None] if old == "victim" else [None, previous, previous]).nodes[0]
     assert_repairs(victim)

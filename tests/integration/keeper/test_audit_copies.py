@@ -8,7 +8,6 @@ import subprocess
 import time
 
 import rig
-from harness.programs import release_program
 from rig import DAMAGED, KEY, OK, wait_for
 
 ONE_SNAPSHOT = "retention: {window: none, hourly: 1, daily: 0, weekly: 0, monthly: 0, keep_proven: 1}"
@@ -125,22 +124,6 @@ def test_entries_by_a_clock_that_was_set_back_take_no_recent_one_along(keeper):
     keeper.configure(cluster_more=ONE_SNAPSHOT)
     keeper.ok("prune", "--shorten", "--yes")
     assert len(stored(keeper)) == 154
-
-
-def test_the_last_release_ignores_the_copies(keeper, monkeypatch, tmp_path):
-    keeper.ok("backup")
-    keeper.ok("backup")
-    before = {path: path.read_bytes() for path in copies(keeper)}
-    monkeypatch.setattr(rig, "KEEPER", release_program("e091f35", "engram-keeper"))
-    keeper.configure(cluster_more=ONE_SNAPSHOT)
-    for command in (["backup"], ["prune", "--yes"], ["repair"], ["audit"]):
-        assert "=audit" not in keeper.ok(*command).err
-    verified = keeper.json("verify", "--all", "--deep")
-    assert verified["ok"] and not verified["strangers"]
-    keeper.env = {**os.environ, "TMPDIR": str(tmp_path)}
-    bare = keeper.plain("status", "--store", str(keeper.store()), "--trusted-signer", keeper.signer, "-o", "json")
-    assert [status["cluster"] for status in bare.json] == ["prod"], bare
-    assert before and {path: path.read_bytes() for path in copies(keeper)} == before
 
 
 def test_it_has_the_flags_that_the_environment_set(keeper):

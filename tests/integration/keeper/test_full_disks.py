@@ -8,7 +8,6 @@ from pathlib import Path
 import pytest
 import rig
 from engram_testing import wait_for
-from harness.programs import release_program
 from rig import OK, UNREACHABLE, spawn
 from test_backup_loss import KEEP_ONE, shift_clock
 from test_nodes import Node
@@ -91,7 +90,7 @@ def test_a_dead_store_neither_fills_the_state_disk_nor_starves_the_other(new_kee
         assert shutil.disk_usage(disk).free >= 400 * 1024
 
 
-def test_runs_with_new_state_directories_leave_no_logs_behind(new_keeper, member, monkeypatch):
+def test_runs_with_new_state_directories_leave_no_logs_behind(new_keeper, member):
     keeper = new_keeper([member], segment=0, cluster_more=KEEP_ONE)
     for i in range(8):
         shutil.rmtree(keeper.state_dir, ignore_errors=True)
@@ -106,9 +105,7 @@ def test_runs_with_new_state_directories_leave_no_logs_behind(new_keeper, member
     assert len(list(keeper.store().glob("prod/*-*/*"))) == 2
     keeper.ok("verify", "--all", "--deep")
     assert keeper.restore("latest", "restored")[1]["revision"] == revision
-
-    monkeypatch.setattr(rig, "KEEPER", release_program("e091f35", "engram-keeper"))
-    for command in (["verify", "--all", "--deep"], ["backup"], ["repair"], ["verify", "--all", "--deep"]):
+    for command in (["backup"], ["repair"], ["verify", "--all", "--deep"]):
         keeper.ok(*command)
 
 

@@ -13,7 +13,6 @@ from datetime import datetime
 import pytest
 from engram_testing import BIN, free_port, wait_for
 from harness.db_file import without_checksums
-from harness.programs import release_program
 from harness.ssh_hosts import KEEPER, MANIFESTS, PKI, Plane, new_authority, pod
 from rig import UNPROVEN, UNREACHABLE, UNSAFE, USAGE
 
@@ -335,7 +334,7 @@ def test_a_full_disk_and_a_member_that_does_not_stop_leave_the_old_data_in_place
 
 
 @pytest.mark.slow
-def test_a_check_is_recorded_where_the_last_release_ignores_it(plane):
+def test_a_check_is_recorded_and_signed(plane):
     assert plane.run("--check").returncode == 0
     plane.members[2].stop()
     assert "m3: cannot be reached" in plane.refusal(UNPROVEN, "--check")
@@ -346,7 +345,7 @@ def test_a_check_is_recorded_where_the_last_release_ignores_it(plane):
 
     source = [f"--store={plane.folder}/store", f"--identity={plane.keys.recovery}", f"--trusted-signer={plane.keys.signer}"]
     first.stop()
-    verified = subprocess.run([release_program("e091f35", "engram-keeper"), "verify", "--all", *source], env={"TMPDIR": str(plane.folder)},
+    verified = subprocess.run([f"{BIN}/engram-keeper", "verify", "--all", *source], env={"TMPDIR": str(plane.folder)},
                               capture_output=True, text=True)
     assert verified.returncode == 0 and "recoveries" not in verified.stdout + verified.stderr, verified
     report = plane.reports()[0]

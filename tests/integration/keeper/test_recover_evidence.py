@@ -11,9 +11,8 @@ from pathlib import Path
 import pytest
 from engram_testing import free_port, wait_for
 from harness.db_file import without_checksums
-from harness.programs import release_program
 from harness.ssh_hosts import HERE, KEEPER, MANIFESTS, PKI, Host, Plane, pod
-from rig import DAMAGED, UNPROVEN, UNREACHABLE, UNSAFE, USAGE
+from rig import BIN, DAMAGED, UNPROVEN, UNREACHABLE, UNSAFE, USAGE
 from test_recover import applied, check_whole, damage, hold, treatments
 
 SETTINGS = "/etc/engram/engram.env"
@@ -148,7 +147,7 @@ def test_members_that_were_declared_gone_and_return_never_become_latest(new_plan
 
 
 @pytest.mark.slow
-def test_the_recovered_member_is_kept_before_its_first_backup_and_old_releases_read_the_store(new_plane: NewPlane) -> None:
+def test_the_recovered_member_is_kept_before_its_first_backup(new_plane: NewPlane) -> None:
     plane = backed_up(new_plane().create())
     _, second, third = plane.members
     come_back(plane, back_up=False)
@@ -159,7 +158,7 @@ def test_the_recovered_member_is_kept_before_its_first_backup_and_old_releases_r
     plane.back_up()
     assert list(plane.folder.glob("store/prod=ended/*.json"))
     source = [f"--store={plane.folder}/store", f"--identity={plane.keys.recovery}", f"--trusted-signer={plane.keys.signer}"]
-    verified = subprocess.run([release_program("e091f35", "engram-keeper"), "verify", "--all", *source], env={"TMPDIR": str(plane.folder)},
+    verified = subprocess.run([f"{BIN}/engram-keeper", "verify", "--all", *source], env={"TMPDIR": str(plane.folder)},
                               capture_output=True, text=True)
     assert verified.returncode == 0 and "=ended" not in verified.stdout + verified.stderr, verified
 
