@@ -18,8 +18,9 @@ ON_A_HOST = r"(engram|engramctl|engramutl|engram-keeper|curl|openssl) "
 IN_THE_CHECKOUT = r"scripts/[\w-]+( |$)|cmake "
 OTHERS = (r"bench/[\w/]+( |$)|(tests|build)/\S+ |(etcd|etcdctl|etcdutl|kubectl|kubeadm|helm|crictl|ctr|docker|podman|skopeo|systemctl|journalctl|apt-get|dpkg|"
           r"aws|rclone|age|zstd|tar|perf|git|go|ctest|pytest|python3|sudo|mkdir|cp|mv|rm|chown|chmod) ")
-NEED_ARGUMENTS = (r"engram-keeper (init|restore|undelete|apply|import|get|history|diff|describe|keep|annotate|bundle extract|keys generate)|engramutl .*|"
-                  r"engramctl (put|get|del|watch|compact|move-leader|snapshot .*|member (add|remove|update|promote)|(user|role) (add|delete|grant-.*))")
+NEED_ARGUMENTS = (r"engram-keeper (init|restore|undelete|apply|import|get|history|diff|describe|keep|annotate|bundle extract|keys generate|chart secret)|"
+                  r"engramutl .*|"
+                  r"engramctl (put|get|del|watch|lock|compact|move-leader|snapshot .*|member (add|remove|update|promote)|(user|role) (add|delete|grant-.*))")
 NOT_RUN = [line for line in read("tests/integration/commands_not_run.txt").splitlines() if line and not line.startswith("#")]
 
 # Commands that run until they are stopped, and what they print once they work.
