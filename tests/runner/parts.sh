@@ -11,8 +11,8 @@ need_programs() {
 
 need_earlier_releases() {
   local release
-  for release in e091f35 4f92a9c7 7bbe8a13; do
-    step fetch-release-$release compiling scripts/build-release $release
+  for release in "$@"; do
+    step "fetch-release-$release" compiling scripts/build-release "$release"
   done
 }
 
@@ -41,7 +41,7 @@ step_name_of() { sed -E 's,^tests/|\btest_|\.py\b|]$,,g; s/[^[:alnum:]_]+/-/g' <
 # What CI runs on the release build, at full length, and the other unit tests.
 part_basic() {
   need_programs all
-  need_earlier_releases
+  need_earlier_releases 7bbe8a13
   together server_tests unit_tests
   together keeper_tests_then_outside python_tests
   simulations
@@ -51,14 +51,15 @@ part_basic() {
 # Some of these write gigabytes, for which memory has no room.
 part_slow() {
   need_programs member_test
-  need_earlier_releases
+  need_earlier_releases e091f35 4f92a9c7 7bbe8a13
+  install_browser
   TMPDIR=/var/tmp each file 1 tests --numprocesses 3 -m "slow and not browser and not scenario" "${ordinary_tests[@]}" --ignore tests/conditions
 }
 
 part_conditions() {
   local -x TMPDIR=/var/tmp
   need_programs
-  need_earlier_releases
+  need_earlier_releases 7bbe8a13
   ENGRAM_POWER_CUTS=25 check power-cuts run_pytest --numprocesses 2 tests/conditions/test_power_cuts.py
   each test 2 tests/conditions/test_events.py
 }
@@ -70,7 +71,7 @@ part_long_run() {
 
 part_lab() {
   need_programs
-  need_earlier_releases
+  need_earlier_releases e091f35 7bbe8a13
   each test 1 tests/lab -s --ignore tests/lab/test_chart_releases.py
   each file 1 tests/lab/test_chart_releases.py -s # its tests share one lab
 }
