@@ -108,7 +108,7 @@ def test_a_kit_recovers_on_new_hosts_and_is_renewed(new_plane):
     printed = plane.run("--yes", *flags)
     assert printed.returncode == 0 and printed.stdout.endswith(f"{kit}-2\n")
 
-    kit = plane.folder / "recovery-kit-2"
+    (plane.folder / "recovery-kit-2").replace(kit)
     plane.put("/later")
     plane.back_up()
     for member in plane.members:
