@@ -13,6 +13,8 @@ EVERYWHERE, NOWHERE = {ON_CLIENT_PORT, ON_PEER_PORT, FROM_SERVER}, set()
 INCOMING = {ON_CLIENT_PORT, ON_PEER_PORT}
 UNKNOWN = "1.3.6.1.4.1.99999.1"
 EXPIRED = (-30, -2)
+# Go 1.27 refuses this, and builds the tests' etcd. Engram accepts it, as etcd does when built with an earlier Go.
+MAPPED = "a mapped IPv4 address"
 
 
 @dataclass
@@ -33,6 +35,9 @@ class Table:
         for add in (self.chains, self.issuers, self.usages, self.hosts, self.constraints, self.keys, self.encodings):
             add()
         self.trusted = list(dict.fromkeys(certificate for case in self.cases for certificate in case.trusted))
+
+    def cases_for(self, kind):
+        return [case for case in self.cases if kind == "engram" or case.name != MAPPED]
 
     def add(self, *fields):
         self.cases.append(Case(*fields))
@@ -125,7 +130,7 @@ class Table:
         self.add_leaf("the host only as the common name", INCOMING, key_usage("signature"), common_name="localhost", host="localhost")
         self.add_leaf("the host as the common name beside an address", INCOMING, names("IP:127.0.0.1"), common_name="localhost", host="localhost")
         self.add_leaf("another address", {ON_CLIENT_PORT}, names("IP:127.0.0.9"))
-        self.add_leaf("a mapped IPv4 address", EVERYWHERE, names("IP:::ffff:127.0.0.1"))
+        self.add_leaf(MAPPED, EVERYWHERE, names("IP:::ffff:127.0.0.1"))
         self.add_leaf("only a host name", EVERYWHERE, names("DNS:localhost"), host="localhost")
         self.add_leaf("a leaf of version 1", INCOMING, version=1)
         for pattern, host, valid in (("LOCALHOST", "localhost", True), ("localhost.", "localhost", False), ("*", "localhost", False),

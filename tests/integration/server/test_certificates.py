@@ -74,8 +74,8 @@ def test_what_the_ports_accept(kind, table, cluster):
     flags = [*pki.flags(own, table.trusted), *pki.flags(own, table.trusted, "peer-")]
     node = secure_client_port(cluster.add_node("m1", program=server_program(kind), scheme="https", args=flags))
     cluster.start_new()
-    assert wrong_verdicts(table.cases, ON_CLIENT_PORT, lambda case: port_accepts(pki, node.client_port, case.chain)) == {}
-    assert wrong_verdicts(table.cases, ON_PEER_PORT, lambda case: port_accepts(pki, node.peer_port, case.chain)) == {}
+    assert wrong_verdicts(table.cases_for(kind), ON_CLIENT_PORT, lambda case: port_accepts(pki, node.client_port, case.chain)) == {}
+    assert wrong_verdicts(table.cases_for(kind), ON_PEER_PORT, lambda case: port_accepts(pki, node.peer_port, case.chain)) == {}
 
 
 @pytest.mark.slow
@@ -89,7 +89,7 @@ def test_what_a_member_accepts_from_the_peers_that_it_calls(kind, host, table, c
         # The calls of a first start have a short timeout.
         while not node.says("added remote peer"):
             caller_accepts(table.pki, listener, table.cases[0].chain, "http/1.1")
-        cases = [case for case in table.cases if case.host == host]
+        cases = [case for case in table.cases_for(kind) if case.host == host]
         assert wrong_verdicts(cases, FROM_SERVER, lambda case: caller_accepts(table.pki, listener, case.chain, "http/1.1")) == {}
 
 
@@ -111,7 +111,7 @@ def test_what_the_client_accepts(kind, table, tmp_path, monkeypatch):
                 finally:
                     client.kill()
 
-    assert wrong_verdicts(table.cases, FROM_SERVER, accepts) == {}
+    assert wrong_verdicts(table.cases_for(kind), FROM_SERVER, accepts) == {}
 
 
 def ctl(node, *args, env=None):
