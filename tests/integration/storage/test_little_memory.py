@@ -114,6 +114,7 @@ def test_a_burst_of_lists_waits_for_a_slow_disk_and_none_is_refused(server):
 
 @pytest.mark.slow
 def test_a_damaged_page_ends_the_member_without_a_read_of_the_rest(server):
+    server.args = [*server.args, "--engram-autopilot=false"]  # which would start it again for a repair, and a start surveys the db
     with open(f"{server.data_dir}/member/snap/db", "r+b") as file, mmap.mmap(file.fileno(), 0) as db:
         db[db.find(b"VICTIM")] ^= 1
     before = start_cold(server) + read_by_ended_servers()
