@@ -4,6 +4,7 @@ import os
 import socket
 
 import pytest
+from harness.programs import kubernetes
 from rig import ENGRAM, UNPROVEN, program
 
 pytestmark = pytest.mark.slow
@@ -62,7 +63,7 @@ def test_webhooks_and_aggregated_apis_are_not_called_and_fail_nothing(new_rig):
 
 
 def test_the_api_server_refuses_anonymous_requests_whatever_the_restored_roles_grant(new_rig):
-    apiserver = os.environ.get("ENGRAM_KUBE_APISERVER") or program("kube", "kube-apiserver")
+    apiserver = os.environ.get("ENGRAM_KUBE_APISERVER") or str(kubernetes() / "bin/kube-apiserver")
     r = new_rig("engram", segment=0)
     rbac = "rbac.authorization.k8s.io"
     r.client.put("/registry/clusterrolebindings/open", json.dumps({

@@ -42,7 +42,7 @@ def server():
         for first in range(0, KEYS, 100):
             server.ok("/v3/kv/txn", {"success": [{"request_put": {"key": b64(f"/pods/{number:06}"), "value": VALUE}} for number in numbers[first:first + 100]]})
             if first == KEYS // 2:
-                server.put("/victim", "VICTIM" * 100)
+                server.put("/registry/victim", "VICTIM" * 100)
         server.stop()
         command = server.command
         server.command = lambda: ["sh", "-c", f'echo $$ >{group}/cgroup.procs && exec "$@"', "sh", *command()]
@@ -119,11 +119,11 @@ def test_a_damaged_page_ends_the_member_without_a_read_of_the_rest(server):
         db[db.find(b"VICTIM")] ^= 1
     before = start_cold(server) + read_by_ended_servers()
     with contextlib.suppress(OSError):
-        server.call("/v3/kv/range", {"key": b64("/victim")})
+        server.call("/v3/kv/range", {"key": b64("/registry/victim")})
     wait_for("the end", server.died)
     assert read_by_ended_servers() - before < KEYS * 3500 / 10
-    assert server.says("does not match its checksum") and not server.says("/victim")
+    assert server.says("does not match its checksum") and not server.says("/registry/victim")
 
     server.start(wait=False)
     wait_for("the refusal", server.died)
-    assert server.says("/victim")
+    assert server.says("/registry/victim")
