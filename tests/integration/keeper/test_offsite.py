@@ -1,6 +1,7 @@
 """Backups to a distant bucket. These tests count requests and hold them back; bench/keeper/offsite measures the times."""
 import contextlib
 import os
+import re
 import signal
 import struct
 import threading
@@ -290,9 +291,10 @@ def test_roll_ups_do_not_hide_that_a_clock_was_behind(new_site, traffic):
     right.stop()
     assert right.json("repair")["checkpoint"]
     for moment in range(began, began + 25, 3):
-        _, restored = right.restore(f"@{moment}", f"at{moment}", "--no-bump")
-        at, = (write.at + offset for write in traffic.acknowledged if write.revision == restored["revision"])
-        assert abs(at - moment) < 3, restored
+        refusal = right.fails(rig.UNPROVEN, "restore", "--to", f"@{moment}", "--data-dir", str(site.folder / "restored")).err
+        earlier = int(re.search(r"the earlier state, revision (\d+)", refusal)[1])
+        at, = (write.at + offset for write in traffic.acknowledged if write.revision == earlier)
+        assert abs(at - moment) < 3, refusal
 
 
 @pytest.mark.slow
