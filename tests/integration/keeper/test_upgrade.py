@@ -17,13 +17,16 @@ class Upgrade:
     def __init__(self, release, member, first, second, store, monkeypatch):
         self.programs = {"old": release_program(release, "engram-keeper"), "new": rig.KEEPER}
         self.monkeypatch, self.client, self.hosts = monkeypatch, rig.Client(member.url.removeprefix("http://")), (first, second)
-        self.states = {}
+        self.states, self.knows_verify = {}, release != "e091f35"
         recipients = first.recipients + second.recipients
         for host, other in ((first, second), (second, first)):
             host.configure(stores=[store], recipients=recipients, more=f"trusted_signers: [{json.dumps(other.signer)}]")
 
     @contextlib.contextmanager
     def release(self, which):
+        if not self.knows_verify:
+            for host in self.hosts:
+                host.config.write_text(host.config.read_text().replace("    verify: {every: never}\n", ""))
         with self.monkeypatch.context() as patch:
             patch.setattr(rig, "KEEPER", self.programs[which])
             yield
