@@ -59,9 +59,19 @@ absl::StatusOr<Candidate> Examine(const member::MemberOptions& member, const std
   return candidate;
 }
 
+std::set<std::string> UrlsOfOthers(const member::MemberOptions& member, const OwnLog& log) {
+  std::set<std::string> urls = log.peer_urls();
+  for (const auto& entry : member.initial_cluster)
+    urls.insert(entry.second.begin(), entry.second.end());
+  for (const std::string& own : member.peer_urls) urls.erase(own);
+  return urls;
+}
+
 class Repair {
  public:
-  Repair(const member::MemberOptions& member, OwnLog log, const Options& options)
+  // Reads the whole db, to learn whether it is damaged.
+  Repair(const member::MemberOptions& member, OwnLog log, std::set<std::string> urls,
+         const Options& options)
       : member_(member),
         paths_(member::PathsOf(member)),
         // A start removes leftover files of this prefix.
@@ -70,14 +80,9 @@ class Repair {
         peers_(options.connect(log_.identity())),
         launch_(options.calls),
         is_lost_(is_damaged_ || options.db_contradicts_wal),
-        urls_(log_.peer_urls()) {
-    for (const auto& entry : member.initial_cluster)
-      urls_.insert(entry.second.begin(), entry.second.end());
-    for (const std::string& own : member.peer_urls) urls_.erase(own);
-  }
+        urls_(std::move(urls)) {}
 
   const Peers& peers() const { return *peers_; }
-  bool has_peers() const { return !urls_.empty(); }
 
   // Successive attempts take the db from one peer after the other.
   absl::StatusOr<Candidate> FetchConfirmedDb(size_t attempt) const {
@@ -263,7 +268,7 @@ class Repair {
       !base::Exists(*member_.files, paths_.db) || !member::FindDbDamage(member_).ok();
   // The own db cannot be the right one, so no majority has to outvote it.
   const bool is_lost_;
-  std::set<std::string> urls_;  // where other members may be
+  const std::set<std::string> urls_;  // where other members may be
 };
 
 absl::StatusOr<uint64_t> FetchAndInstall(Repair& repair, base::Clock& clock,
@@ -288,9 +293,10 @@ absl::StatusOr<uint64_t> FetchAndInstall(Repair& repair, base::Clock& clock,
 absl::StatusOr<uint64_t> ReplaceDb(const member::MemberOptions& member, const Options& options) {
   absl::StatusOr<OwnLog> log = OwnLog::Open(*member.files, member::PathsOf(member));
   RETURN_IF_ERROR(base::Annotate(log.status(), "it needs an intact WAL"));
-  Repair repair(member, *std::move(log), options);
-  if (!repair.has_peers()) return absl::FailedPreconditionError("the member has no peers");
+  std::set<std::string> urls = UrlsOfOthers(member, *log);
+  if (urls.empty()) return absl::FailedPreconditionError("the member has no peers");
 
+  Repair repair(member, *std::move(log), std::move(urls), options);
   absl::StatusOr<uint64_t> copy_of = FetchAndInstall(repair, *member.clock, options.patience);
   const absl::Status removed = repair.RemoveDownload();
   if (copy_of.ok()) RETURN_IF_ERROR(removed);

@@ -221,6 +221,19 @@ TEST(ReplaceDbTest, NeedsAWalAndPeers) {
   EXPECT_TRUE(m.Refuses("needs an intact WAL"));
 }
 
+TEST(ReplaceDbTest, AMemberWithoutPeersOpensOnlyItsWal) {
+  WrongMember m;
+  m.flags.initial_cluster.erase("m2");
+  const auto opens = [&m] {
+    return m.files.counters()[test_support::MemoryFiles::Operation::kOpen];
+  };
+  const uint64_t before = opens();
+  ASSERT_OK(OwnLog::Open(m.files, m.paths));
+  const uint64_t of_the_wal = opens() - before;
+  EXPECT_FALSE(m.Replace().ok());
+  EXPECT_EQ(opens() - before, 2 * of_the_wal);
+}
+
 TEST(ReplaceDbTest, ReportsTheRequestThatFailed) {
   WrongMember m;
   m.others.transfer = absl::UnavailableError("reset");
