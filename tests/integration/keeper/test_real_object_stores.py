@@ -1,4 +1,4 @@
-"""Backup, verify, prune and restore of a snapshot over 16 MiB on real S3 servers. All but versitygw, which is built, are skipped unless they are on PATH."""
+"""Backup, verify, prune and restore of a snapshot over 16 MiB on real S3 servers."""
 import contextlib
 import hashlib
 import json
@@ -6,9 +6,15 @@ import subprocess
 
 import pytest
 from bucket_rig import back_up_verify_prune_restore, isolated_environment, use_bucket
+from harness.programs import conda_packages
 from rig import free_port, program, spawn, tool, wait_for
 
 pytestmark = pytest.mark.slow
+PACKAGES = {"minio": "minio-server=2025.01.20.14.49.07", "rclone": "rclone=1.73.3", "weed": "seaweedfs=4.18"}
+
+
+def server_of(name):
+    return conda_packages(PACKAGES[name].replace("=", "-"), PACKAGES[name]) / "bin" / name
 
 
 def request(method, url, *headers, body=""):
@@ -54,14 +60,14 @@ def test_versitygw(r):
 def test_rclone(r):
     port = free_port()
     (r.folder / "data/backups").mkdir()
-    with serving(r.folder, port, [tool("rclone"), "serve", "s3", f"--addr=127.0.0.1:{port}", "--auth-key=tester,not-a-secret", "data"]) as url:
+    with serving(r.folder, port, [server_of("rclone"), "serve", "s3", f"--addr=127.0.0.1:{port}", "--auth-key=tester,not-a-secret", "data"]) as url:
         use_bucket(r, url)
         back_up_verify_prune_restore(r)
 
 
 def test_minio_with_object_lock(r):
     port = free_port()
-    with serving(r.folder, port, [tool("minio"), "server", f"--address=127.0.0.1:{port}", f"--console-address=127.0.0.1:{free_port()}", "data"],
+    with serving(r.folder, port, [server_of("minio"), "server", f"--address=127.0.0.1:{port}", f"--console-address=127.0.0.1:{free_port()}", "data"],
                  MINIO_ROOT_USER="tester", MINIO_ROOT_PASSWORD="not-a-secret", MINIO_UPDATE="off", MINIO_BROWSER="off", MINIO_CALLHOME_ENABLE="off",
                  MINIO_DOMAIN="localhost") as url:
         wait_for("the bucket", lambda: request("PUT", f"{url}/backups", "x-amz-bucket-object-lock-enabled: true"))
@@ -73,7 +79,7 @@ def test_minio_with_object_lock(r):
 
 def test_minio_with_a_kms_key(r):
     port = free_port()
-    with serving(r.folder, port, [tool("minio"), "server", f"--address=127.0.0.1:{port}", f"--console-address=127.0.0.1:{free_port()}", "data"],
+    with serving(r.folder, port, [server_of("minio"), "server", f"--address=127.0.0.1:{port}", f"--console-address=127.0.0.1:{free_port()}", "data"],
                  MINIO_ROOT_USER="tester", MINIO_ROOT_PASSWORD="not-a-secret", MINIO_UPDATE="off", MINIO_BROWSER="off", MINIO_CALLHOME_ENABLE="off",
                  MINIO_KMS_SECRET_KEY=f"backup-key:{'A' * 43}=") as url:
         wait_for("the bucket", lambda: request("PUT", f"{url}/backups"))
@@ -88,7 +94,7 @@ def test_seaweedfs(r):
     (r.folder / "s3.json").write_text(json.dumps({"identities": [
         {"name": "tester", "credentials": [{"accessKey": "tester", "secretKey": "not-a-secret"}], "actions": ["Admin", "Read", "Write", "List"]}]}))
     with serving(r.folder, ports["s3.port"],
-                 [tool("weed"), "server", "-ip=127.0.0.1", "-ip.bind=127.0.0.1", "-master.telemetry=false", "-dir=data", "-s3", "-s3.config=s3.json",
+                 [server_of("weed"), "server", "-ip=127.0.0.1", "-ip.bind=127.0.0.1", "-master.telemetry=false", "-dir=data", "-s3", "-s3.config=s3.json",
                   "-s3.port.iceberg=0", "-master.volumeSizeLimitMB=64", "-volume.max=30", "-volume.minFreeSpace=0", "-filer.localSocket=filer.sock",
                   "-s3.localSocket=s3.sock", *(f"-{flag}={port}" for flag, port in ports.items())]) as url:
         wait_for("the bucket", lambda: request("PUT", f"{url}/backups"))
