@@ -39,7 +39,7 @@ def follow(machine, block):
             machine.shell(line)
         config = machine.path("/etc/engram-keeper/keeper.yaml")
         if line.startswith("engram-keeper init"):
-            config.write_text(machine.localise(re.sub(r"(?m)^listen:.*\n", "", config.read_text()) + "listen: 127.0.0.1:9380\n"))
+            config.write_text(re.sub(r"(?m)^listen:.*\n", "", config.read_text()) + machine.localise("listen: 127.0.0.1:9380\n"))
 
 
 @pytest.fixture
@@ -116,6 +116,7 @@ def test_the_readme_leads_to_backups_and_the_recovery_page_restores_it(debian, d
     shutil.copytree(dist("deb"), debian.path("/build/dist"))
     debian.shell("apt-get update")  # as scripts/package has done on the reader's machine
     (install,) = blocks_of("README.md", "Engram")
+    debian.keep_client_port()
     follow(debian, install)
     debian.units["engram-keeper"].wait_until("the cluster is backed up", debian.backs_up)
 
@@ -136,6 +137,7 @@ def test_purging_unused_packages_leaves_nothing(installed):
 
 
 def test_the_units_run_as_documented_and_upgrade_removal_and_purge_keep_data_and_keys(installed, dist, tmp_path):
+    installed.keep_client_port()
     for block in blocks_of("docs/install.md", "Debian packages")[1:]:
         follow(installed, block)
     server, daemon = installed.processes
