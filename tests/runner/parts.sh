@@ -44,6 +44,7 @@ part_basic() {
   need_earlier_releases 7bbe8a13
   together server_tests unit_tests
   together keeper_tests_then_outside python_tests
+  KEEPER_TEST_ALL=1 check keeper-journeys run_pytest "$journeys"
   simulations
   check unit-release run_ctest release -L unit -E "$(exactly "${release_tests[@]}")"
 }
