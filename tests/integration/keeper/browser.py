@@ -77,7 +77,8 @@ def screenshot(page, name):
 def settled(page, name):
     """The text of the page once it has loaded."""
     page.locator("main h1").wait_for()
-    wait_for("the page to load", lambda: page.locator("[aria-busy]").count() == 0, seconds=120)
+    # A disclosure that is drawn open begins to load only with its toggle event, a moment later.
+    wait_for("the page to load", lambda: page.locator("[aria-busy], details[open] > .stack:empty").count() == 0, seconds=120)
     screenshot(page, name)
     assert page.locator("[role=alert]").all_inner_texts() == []
     assert page.evaluate("() => document.documentElement.scrollWidth <= innerWidth"), f"{name} is wider than the window"
