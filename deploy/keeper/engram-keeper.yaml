@@ -51,6 +51,7 @@ spec:
         - {name: state, mountPath: /var/lib/engram-keeper}
         - {name: backup, mountPath: /backup/etcd, mountPropagation: HostToContainer}
         - {name: kubernetes, mountPath: /etc/kubernetes, readOnly: true}
+        - {name: member, mountPath: /var/lib/etcd, readOnly: true}
         - {name: kms, mountPath: /var/run/kmsplugin, readOnly: true}
         - {name: scratch, mountPath: /tmp}
   volumes:
@@ -63,6 +64,9 @@ spec:
       hostPath: {path: /backup/etcd, type: Directory}
     - name: kubernetes
       hostPath: {path: /etc/kubernetes, type: Directory}
+    # The member's data directory; change both paths if it lies elsewhere. The keeper checks that a store is not on the same disk.
+    - name: member
+      hostPath: {path: /var/lib/etcd, type: DirectoryOrCreate}
     # The folder with the socket of a KMS plugin, as the encryption configuration names it. Bundles and drills call the plugin.
     - name: kms
       hostPath: {path: /var/run/kmsplugin, type: DirectoryOrCreate}

@@ -161,8 +161,8 @@ def test_the_keepers_pod_backs_up_and_drills_the_single_members_pod(image, serve
     with_config = {"root": image / "rootfs", "read_only": True, "binds": [(node.path("/etc/engram-keeper"), "/etc/engram-keeper", False)]}
     configure_keeper(node, "kubeadm.yaml", lambda *words: node.run(*words, **with_config))
     keeper = Pod(node, shipped("keeper/engram-keeper.yaml"), image).wait_for_probes()
-    # Not `protected`: the store is on the member's disk, which the pod can tell once another test has left a mount point in the shared image.
     keeper.process.wait_until("a drill has passed", lambda: node.backs_up() and node.keeper_metric("engram_keeper_tested") == "1")
+    assert not node.is_protected() and "every store is on the member's disk" in keeper.exec("engram-keeper", "status")
 
     keeper.exec("engram-keeper", "bundle", "take")
     keeper.exec("engram-keeper", "drill", "run")
