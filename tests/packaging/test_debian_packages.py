@@ -61,7 +61,7 @@ def test_they_serve_back_up_restore_and_drill(installed):
     back_up_restore_and_drill(installed)
 
     daemon = installed.start_unit("engram-keeper")
-    daemon.wait_until("the cluster is protected", installed.is_protected)
+    daemon.wait_until("the cluster is backed up", installed.backs_up)
     for package, process in zip(PACKAGES, [installed.processes[0], daemon], strict=True):
         assert installed.run("dpkg-query", "--show", "--showformat=${Depends}", package) == "passwd"
         assert set(re.findall(r"(/[^/]+)/[^/]*\.so[.\d]*$", Path(f"/proc/{process.popen.pid}/maps").read_text(), re.M)) == {f"/{package}"}

@@ -38,7 +38,7 @@ def test_they_install_serve_and_restore_and_replacing_and_erasing_keep_data(any_
     machine.units["engram"].stop()
     back_up_restore_and_drill(machine)
     daemon = machine.start_unit("engram-keeper")
-    daemon.wait_until("the cluster is protected", machine.is_protected)
+    daemon.wait_until("the cluster is backed up", machine.backs_up)
     machine.shut_down()
 
     settings = machine.path("/etc/engram/engram.env")

@@ -178,4 +178,4 @@ def test_on_a_bare_debian_it_installs_as_documented_and_its_units_start(debian, 
     assert engramctl(debian, debian.localise("127.0.0.1:2379"), "put", "key", "value") == "OK\n"
     back_up_restore_and_drill(debian)
     daemon = debian.start_unit("engram-keeper")
-    daemon.wait_until("the cluster is protected", debian.is_protected)
+    daemon.wait_until("the cluster is backed up", debian.backs_up)

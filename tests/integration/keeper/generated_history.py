@@ -162,7 +162,7 @@ class Fleet(Keeper):
             "encryption": {"recipients": self.recipients, **({"identity_file": str(self.identity)} if self.identity else {})},
             "signing_key_file": str(self.sign), "dashboard": {"listen": f"127.0.0.1:{self.dashboard_port}", "token_file": str(self.folder / "token")},
             "clusters": [{"name": name, "endpoints": [member.url], "policy": policy, "drill": {"every": "never", "server": ENGRAM},
-                          "verify": {"every": "never"}}
+                          "verify": {"every": "never"}, "member_data_dir": "none"}
                          for name, member in self.members.items()]}))
 
     def close(self):

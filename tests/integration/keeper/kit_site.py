@@ -8,7 +8,7 @@ import subprocess
 from pathlib import Path
 
 from bucket_rig import isolated_environment
-from rig import KEEPER, OK, Member, Run, tool
+from rig import KEEPER, OK, Member, Run, stand_for_another_host, tool
 
 
 class Site:
@@ -39,6 +39,8 @@ class Site:
         for number in range(2, keepers + 1):
             self.run(*shlex.split(made["join_command"])[1:], "--dir", f"{name}-{number}")
         self.keepers[name] = [self.folder / f"{name}-{number}/keeper.yaml" for number in range(1, keepers + 1)]
+        for config in self.keepers[name]:
+            stand_for_another_host(config)
         return self
 
     def back_up(self, name, value, keeper=None):

@@ -6,6 +6,7 @@ import http.client
 import json
 import os
 import random
+import re
 import shutil
 import signal
 import ssl
@@ -21,7 +22,7 @@ from engram_testing import BIN, ENGRAM, ROOT, Server, Skipped, b64, free_port, s
 WRITER = str(ROOT / "build/release/bin/engram_writer")
 KMS_PLUGIN = str(ROOT / "build/release/bin/engram_kms_plugin")
 SHIFTED_CLOCK = str(ROOT / "build/release/bin/libengram_shifted_clock.so")
-KEEPER = f"{BIN}/engram-keeper"
+KEEPER = THIS_KEEPER = f"{BIN}/engram-keeper"  # tests of earlier releases change the first
 SEED = int(os.environ.get("ENGRAM_TEST_SEED") or random.SystemRandom().randrange(1 << 32))
 ALL = os.environ.get("KEEPER_TEST_ALL") == "1"
 SEGMENT_SECONDS = 0.2
@@ -380,10 +381,18 @@ class Run:
         return f"{' '.join(self.command)}: exit status {self.code}\n{self.out[-1500:]}{self.err[-1500:]}"
 
 
+def stand_for_another_host(config):
+    """For a configuration from `init`: the tests' members and stores share a disk, which is no protection."""
+    text, count = re.subn(r"^( +)endpoints:", r"\1member_data_dir: none\n\g<0>", Path(config).read_text(), flags=re.M)
+    assert count == 1
+    Path(config).write_text(text)
+
+
 class Keeper:
     """A configuration with its keys and stores, and the commands on it. Drills and verification are off, unless `cluster_more` has their section."""
 
     self_checks = False  # True: a section that is left out has its default
+    member_data_dir = "none"  # it stands for a keeper on another host than the members
 
     def __init__(self, folder, endpoints, tls=None, stores=1, segment=SEGMENT_SECONDS, full="1h", encryption=True, more="", cluster_more="",
                  policy_more=""):
@@ -431,6 +440,8 @@ class Keeper:
                   f"segment_every: {f'{int(self.segment * 1000)}ms' if self.segment else 'none'}{self.policy_more}}}"]
         if self.tls:
             lines.append(f"    tls: {{ca_file: {self.tls.ca}, cert_file: {self.tls.file('client.pem')}, key_file: {self.tls.file('client.key')}}}")
+        if self.member_data_dir and KEEPER == THIS_KEEPER:
+            lines.append(f"    member_data_dir: {self.member_data_dir}")
         lines += ["    " + line for line in self.cluster_more.splitlines()]
         lines += [f"    {key}: {{every: never}}" for key in ("drill", "verify") if not self.self_checks and f"\n{key}:" not in f"\n{self.cluster_more}"]
         self.config.write_text("\n".join(lines) + "\n")

@@ -5,7 +5,7 @@ import subprocess
 
 import pytest
 from bucket_rig import isolated_environment
-from rig import DAMAGED, HOLE, KEEPER, KEY, OK, UNREACHABLE, UNSAFE, USAGE, Run, compare
+from rig import DAMAGED, HOLE, KEEPER, KEY, OK, UNREACHABLE, UNSAFE, USAGE, Run, compare, stand_for_another_host
 
 
 class Host:
@@ -52,6 +52,8 @@ def test_a_backup_and_a_drill_lead_to_a_protected_cluster(host):
     backup = next(line for line in printed.splitlines() if line.endswith(" backup"))
     subprocess.run(backup.replace("engram-keeper", KEEPER, 1), shell=True, check=True, env=host.env, capture_output=True)
     host.run("--config", "my dir/keeper.yaml", "drill", "run")
+    assert all("may be on the member's disk" in text for text in (printed, host.run("--config", "my dir/keeper.yaml", "status").out))
+    stand_for_another_host(host.folder / "my dir/keeper.yaml")
     status, = host.run("--config", "my dir/keeper.yaml", "status", "-o", "json").json
     assert status["protected"] and status["retention"]["every_seconds"] == 3600, status
 
@@ -65,6 +67,7 @@ def test_backups_resume_in_the_same_store_after_the_keeper_is_lost(host):
     host.r.client.put("/a", "2")
 
     host.run("init", "--endpoints", host.r.member.url, "--kit", "recovery-kit", "--dir", "new")
+    stand_for_another_host(host.folder / "new/keeper.yaml")
     configured = ["--config", "new/keeper.yaml"]
     host.run(*configured, "backup")
     host.run(*configured, "drill", "run")

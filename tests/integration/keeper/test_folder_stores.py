@@ -71,23 +71,48 @@ def test_another_subvolume_of_the_members_btrfs_is_no_protection(shell):
 def test_a_store_on_the_members_disk_of_a_distribution_is_no_protection(new_rig, certificates, data):
     r = new_rig("engram", segment=0, tls=True)
     shutil.copytree(r.tls.folder, r.folder / certificates)
+    r.keeper.configure(member_data_dir=None)
     r.keeper.config.write_text(r.keeper.config.read_text().replace(str(r.tls.folder), str(r.folder / certificates)))
     r.keeper.ok("backup")
-    r.keeper.ok("status", "--check")  # another host, with copies of the certificates
+    assert "may be on the member's disk" in r.keeper.fails(rig.UNPROVEN, "status", "--check").out
     (r.folder / data).mkdir(parents=True)
-    assert "on the member's disk" in r.keeper.fails(rig.UNPROVEN, "status", "--check").out
+    assert "is on the member's disk" in r.keeper.fails(rig.UNPROVEN, "status", "--check").out
 
 
-@pytest.mark.parametrize(("host", "on_it"), [("127.0.0.1", True), ("localhost", True), ("192.0.2.1", False)])
-def test_a_store_on_the_disk_of_a_packaged_member_is_no_protection(new_rig, host, on_it):
+def said_of_the_disk(r, mounts):
+    """By `status`, with these mounts and no network: ["is"], ["may be"] or []."""
+    rig.tool("ip")
+    script = f"ip link set lo up; {mounts}; {rig.KEEPER} --config {r.keeper.config} status"
+    status = subprocess.run(["unshare", "--mount", "--net", "bash", "-ec", script], capture_output=True, text=True, check=True)
+    return re.findall("every store (is|may be) on the member's disk", status.stdout)
+
+
+@pytest.mark.parametrize(("endpoint", "data", "said"), [
+    ("127.0.0.1:2379", "etcd", ["is"]), ("localhost:2379", "engram", ["is"]), ("etcd.example:2379", "etcd", ["is"]), ("192.0.2.1:2379", "etcd", []),
+    ("127.0.0.1:2379", "unusual", ["may be"]), ("127.0.0.1:12379", "etcd", ["may be"]), ("etcd.example:4001", "unusual", ["may be"])])
+def test_a_store_beside_a_member_of_this_host_is_no_protection(new_rig, endpoint, data, said):
     r = new_rig("engram", segment=0)
     r.keeper.ok("backup")
-    r.keeper.configure(endpoints=[f"http://{host}:2379"])
-    (r.folder / "lib/etcd/member").mkdir(parents=True)
-    script = f"ip link set lo up; mount --bind {r.folder}/lib /var/lib; {rig.KEEPER} --config {r.keeper.config} status"
-    rig.tool("ip")
-    status = subprocess.run(["unshare", "--mount", "--net", "bash", "-ec", script], capture_output=True, text=True, check=True)
-    assert ("on the member's disk" in status.stdout) == on_it
+    r.keeper.configure(endpoints=[f"http://{endpoint}"], member_data_dir=None)
+    (r.folder / "lib" / data / "member").mkdir(parents=True)
+    (r.folder / "hosts").write_text("127.0.0.1 localhost etcd.example\n")
+    assert said_of_the_disk(r, f"mount --bind {r.folder}/hosts /etc/hosts; mount --bind {r.folder}/lib /var/lib") == said
+
+
+def test_a_pod_that_cannot_see_the_members_data_knows_only_what_the_host_has_found(new_rig):
+    r = new_rig("engram", segment=0)
+    r.keeper.ok("backup")
+    data = r.folder / "host/data"
+    data.mkdir(parents=True)
+    r.keeper.configure(member_data_dir=data)
+    pod = f"mount -t tmpfs none {data.parent}"
+    assert said_of_the_disk(r, pod) == ["may be"]
+    assert said_of_the_disk(r, "true") == said_of_the_disk(r, pod) == ["is"]
+    assert said_of_the_disk(r, f"mount -t tmpfs none {data}") == said_of_the_disk(r, pod) == []
+
+    moved = shutil.copytree(r.keeper.store(), r.folder / "moved")
+    r.keeper.configure(stores=[{**r.keeper.stores[0], "path": str(moved)}])
+    assert said_of_the_disk(r, pod) == ["may be"]
 
 
 def test_a_pod_that_mounts_only_the_store_takes_no_empty_mount_point_for_it(shell):

@@ -15,7 +15,7 @@ import pytest
 from bucket_rig import isolated_environment
 from engram_testing import wait_for
 from fake_s3 import SECRET_KEY, FakeS3
-from rig import DAMAGED, KEEPER, KEY, OK, SHIFTED_CLOCK, UNREACHABLE, UNSAFE, Keeper, Rig, Run, compare
+from rig import DAMAGED, KEEPER, KEY, OK, SHIFTED_CLOCK, UNREACHABLE, UNSAFE, Keeper, Rig, Run, compare, stand_for_another_host
 
 
 @pytest.fixture
@@ -91,6 +91,7 @@ def test_one_command_a_node_gives_three_keepers_and_one_recovery_identity(r: Rig
     for node in nodes:
         # From here on the keeper sees the node's files below its folder, and so do the bundles.
         node.write_api_server(r, root=str(node.root))
+        stand_for_another_host(node.dir / "keeper.yaml")
         node.run("backup")
     for node in nodes:
         node.run("drill", "run")
@@ -122,6 +123,7 @@ def test_without_kubeadm_the_keys_go_in_a_file(r: Rig) -> None:
     second.join(made["join_command"], first)
     second.run("backup")
     second.run("drill", "run")
+    stand_for_another_host(first.dir / "keeper.yaml")
     first.run("status", "--check")
     assert_restores(r, first, "--store", r.folder / "shared", "--identity", made["recovery_identity"], "--trusted-signer", made["signer"])
 

@@ -151,9 +151,9 @@ def test_stores_on_the_members_disk(r, s3):
     manifests = r.folder / "etc/manifests"
     manifests.mkdir(parents=True)
     (manifests / "etcd.yaml").write_text(json.dumps({"kind": "Pod", "spec": {"containers": [{"command": ["etcd", f"--data-dir={r.member.data_dir}"]}]}}))
-    r.keeper.configure(cluster_more=f"bundle: {{paths: [{r.folder}/etc]}}")
+    r.keeper.configure(cluster_more=f"bundle: {{paths: [{r.folder}/etc]}}", member_data_dir=None)
     r.keeper.ok("backup")
-    assert "so it is not protected" in r.keeper.ok("check").out
+    assert "not protected: every store is on the member's disk" in r.keeper.ok("check").out
 
     def add_a_bucket():
         # A keeper in a pod does not see the data directory.
@@ -162,6 +162,13 @@ def test_stores_on_the_members_disk(r, s3):
         r.keeper.env = {**os.environ, "AWS_ACCESS_KEY_ID": "tester", "AWS_SECRET_ACCESS_KEY": "not-a-secret"}
         r.keeper.configure(stores=[*r.keeper.stores, {"name": "far", "type": "s3", "endpoint": s3.url, "bucket": "backups", "region": "us-east-1"}])
     follow(r.keeper, "on the member's disk", "add a store", add_a_bucket)
+
+
+@raises("kMemberDiskUnknown")
+def test_a_member_whose_data_the_keeper_cannot_find(r):
+    r.keeper.configure(member_data_dir=None)
+    assert "not protected: every store may be on the member's disk" in r.keeper.ok("check").out
+    follow(r.keeper, "may be on the member's disk", "set `member_data_dir`", lambda: r.keeper.configure(member_data_dir="none"))
 
 
 @raises("kClusterRefuses")

@@ -20,7 +20,7 @@ class Upgrade:
         self.states, self.knows_verify = {}, release != "e091f35"
         recipients = first.recipients + second.recipients
         for host, other in ((first, second), (second, first)):
-            host.configure(stores=[store], recipients=recipients, more=f"trusted_signers: [{json.dumps(other.signer)}]")
+            host.configure(stores=[store], recipients=recipients, member_data_dir=None, more=f"trusted_signers: [{json.dumps(other.signer)}]")
 
     @contextlib.contextmanager
     def release(self, which):

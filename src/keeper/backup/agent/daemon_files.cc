@@ -124,16 +124,17 @@ absl::Status BeginLastTested(repository::Environment env, const std::string& sta
   return SaveLastTested(env, state_dir, cluster, upgraded ? env.clock.Wall() : catalog::Time(0));
 }
 
-absl::Status SaveOnMemberDisk(repository::Environment env, const std::string& state_dir,
-                              const std::string& cluster, const std::set<std::string>& folders) {
+absl::Status SaveStorePlaces(repository::Environment env, const std::string& state_dir,
+                             const std::string& cluster, const StorePlaces& places) {
   const std::string path = BesideState(state_dir, cluster, kMemberDiskFile);
   RETURN_IF_ERROR(base::MakeDirectoriesDurably(env.files, base::DirName(path), 0700));
-  return SaveJsonFile(env, path, {{"folders", folders}});
+  return SaveJsonFile(env, path, {{"folders", places.on_member_disk}, {"apart", places.apart}});
 }
 
-std::set<std::string> LoadOnMemberDisk(repository::Environment env, const std::string& state_dir,
-                                       const std::string& cluster) {
-  return TextsIn(LoadJsonFile(env, BesideState(state_dir, cluster, kMemberDiskFile)), "folders");
+StorePlaces LoadStorePlaces(repository::Environment env, const std::string& state_dir,
+                            const std::string& cluster) {
+  const nlohmann::json saved = LoadJsonFile(env, BesideState(state_dir, cluster, kMemberDiskFile));
+  return {.on_member_disk = TextsIn(saved, "folders"), .apart = TextsIn(saved, "apart")};
 }
 
 absl::Status SaveVerifyRecord(repository::Environment env, const std::string& state_dir,

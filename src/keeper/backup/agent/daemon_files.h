@@ -44,11 +44,16 @@ catalog::Time LoadLastTested(repository::Environment env, const std::string& sta
 absl::Status BeginLastTested(repository::Environment env, const std::string& state_dir,
                              const std::string& cluster);
 
-// The stores' directories that were found on the member's disk; see member_disk.h.
-absl::Status SaveOnMemberDisk(repository::Environment env, const std::string& state_dir,
-                              const std::string& cluster, const std::set<std::string>& folders);
-std::set<std::string> LoadOnMemberDisk(repository::Environment env, const std::string& state_dir,
-                                       const std::string& cluster);
+// The stores' directories that were compared with the member's disk; see member_disk.h.
+struct StorePlaces {
+  std::set<std::string> on_member_disk;
+  std::set<std::string> apart;
+  friend bool operator==(const StorePlaces&, const StorePlaces&) = default;
+};
+absl::Status SaveStorePlaces(repository::Environment env, const std::string& state_dir,
+                             const std::string& cluster, const StorePlaces& places);
+StorePlaces LoadStorePlaces(repository::Environment env, const std::string& state_dir,
+                            const std::string& cluster);
 
 // How far the daemon has read back one store.
 struct VerifyPass {

@@ -47,7 +47,7 @@ StoreSummary SummarizeStores(const repository::Repository& stored) {
   StoreSummary summary =
       Summarize(stored.cluster(), stored.catalog(), unopened, stored.env().clock.Wall(),
                 stored.config().encryption.recipients);
-  summary.on_member_disk = StoresAreOnMemberDisk(stored.env(), stored.config(), stored.cluster());
+  summary.member_disk_risk = MemberDiskRisk(stored.env(), stored.config(), stored.cluster());
   const std::vector<std::string>& recipients = stored.config().encryption.recipients;
   const auto is_recipient = [&](const vault::Identity& identity) {
     return std::ranges::count(recipients, identity.recipient().ToString()) > 0;

@@ -1,19 +1,23 @@
 // Whether the backups would be lost with the disk of the member on this host. Blocking; any thread.
 //
-// The keeper knows where that member's data lies if `bundle.paths` has its static pod or its unit's
-// settings, if it uses the certificates of k3s, RKE2, Kubespray or kubeadm where they lie, or if a
-// packaged member serves it on this host's port 2379. A keeper in a pod may not see that directory,
-// so each command on the host that can, such as `init` and `status`, leaves what it found in the
-// state directory.
+// etcd does not tell its clients where its data lies. The keeper knows that from `member_data_dir`,
+// from the member's static pod or its unit's settings in `bundle.paths`, from the certificates of
+// k3s, RKE2, Kubespray or kubeadm if it uses them where they lie, or because a packaged member
+// serves it on this host's port 2379. A keeper in a pod may not see that directory, so each command
+// on the host that can, such as `init` and `status`, leaves what it found in the state directory.
 #pragma once
 
+#include <optional>
+
+#include "catalog/risk.h"
 #include "config/config.h"
 #include "repository/setup.h"
 
 namespace agent {
 
-// False also if that is not known.
-bool StoresAreOnMemberDisk(repository::Environment env, const config::Config& config,
-                           const config::Cluster& cluster);
+// Nothing if this host has no member, or if some store is known to be apart from it.
+std::optional<catalog::Risk> MemberDiskRisk(repository::Environment env,
+                                            const config::Config& config,
+                                            const config::Cluster& cluster);
 
 }  // namespace agent

@@ -56,8 +56,8 @@ struct StoreSummary {
   std::optional<DrillResult> drill;
   Tested tested;
   size_t keepers_before = 0;         // other keepers at work whose turn to drill comes first
-  bool on_member_disk = false;       // every store is; see member_disk.h
   bool identity_is_foreign = false;  // this host has one, and it is of none of its recipients
+  std::optional<catalog::Risk> member_disk_risk;
   size_t holes = 0;
   size_t copies_missing = 0;      // of objects that another store has
   size_t copies_damaged = 0;      // of those, the ones that were there

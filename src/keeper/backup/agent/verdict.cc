@@ -141,12 +141,7 @@ void JudgeSufficiency(const StoreSummary& stores, std::vector<Risk>* risks) {
                       "put the right identity there, and run",
                       {Remedy::kCheck}});
   }
-  if (stores.on_member_disk) {
-    risks->push_back({RiskKind::kStoresOnMemberDisk,
-                      "every store is on the member's disk, and would be lost with it",
-                      "add a store on another disk or in a bucket, and run",
-                      {Remedy::kCopy}});
-  }
+  if (stores.member_disk_risk.has_value()) risks->push_back(*stores.member_disk_risk);
   // These have risks of their own, which say more.
   if (stores.copies_missing > 0 || !stores.unreadable.empty()) return;
   for (const std::string& store : found.lagging_stores) {
@@ -434,7 +429,8 @@ Verdict Judge(const config::Cluster& cluster, const Evidence& evidence, catalog:
 bool Verdict::BacksUp() const {
   return std::ranges::all_of(risks, [](const Risk& risk) {
     return risk.kind == RiskKind::kUntested || risk.kind == RiskKind::kStoresOnMemberDisk ||
-           risk.kind == RiskKind::kKeeperSilent || risk.kind == RiskKind::kHeartbeatFails;
+           risk.kind == RiskKind::kMemberDiskUnknown || risk.kind == RiskKind::kKeeperSilent ||
+           risk.kind == RiskKind::kHeartbeatFails;
   });
 }
 

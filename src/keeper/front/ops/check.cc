@@ -75,10 +75,8 @@ void CheckRetention(const config::Cluster& cluster, CheckResult& checks) {
 
 void CheckMemberDisk(repository::Environment env, const config::Config& config,
                      const config::Cluster& cluster, CheckResult& checks) {
-  if (!agent::StoresAreOnMemberDisk(env, config, cluster)) return;
-  checks.Warning("cluster " + cluster.name,
-                 "every store is on the member's disk, so it is not protected: add a store on "
-                 "another disk or in a bucket");
+  if (const auto risk = agent::MemberDiskRisk(env, config, cluster))
+    checks.Warning("cluster " + cluster.name, "not protected: " + risk->Sentence());
 }
 
 void CheckMembers(repository::Environment env, const config::Cluster& cluster,

@@ -174,6 +174,12 @@ void ReadProgram(Fields* fields, std::string_view key, std::string* out) {
   *out = std::move(program);
 }
 
+void ReadMemberDataDir(Fields* fields, Cluster* cluster) {
+  std::string& dir = cluster->member_data_dir;
+  if (fields->Text("member_data_dir", &dir) && dir != kNoMember && !PathFault(dir).empty())
+    fields->Fault("member_data_dir", PathFault(dir));
+}
+
 void ReadDrill(Fields* cluster_fields, Cluster* cluster) {
   cluster->drill.every = kChecksEvery;
   const yaml::Value* value = cluster_fields->Get("drill");
@@ -226,6 +232,7 @@ Cluster ReadCluster(Fields* fields, const Surroundings& surroundings) {
   ReadUser(fields, &cluster);
   cluster.policy = ReadPolicy(fields);
   ReadStores(fields, surroundings, &cluster);
+  ReadMemberDataDir(fields, &cluster);
   ReadBundle(fields, &cluster);
   cluster.retention = ReadRetention(fields, cluster.policy);
   ReadDrill(fields, &cluster);

@@ -135,6 +135,8 @@ struct Verify {
   friend bool operator==(const Verify&, const Verify&) = default;
 };
 
+inline constexpr char kNoMember[] = "none";
+
 struct Cluster {
   std::string name;
   std::vector<std::string> endpoints;  // "https://10.0.0.1:2379", all of one scheme
@@ -146,6 +148,8 @@ struct Cluster {
   Retention retention;
   Drill drill;
   Verify verify;
+  // Of the member on this host. Empty: the keeper looks for it. kNoMember: this host has none.
+  std::string member_data_dir;
   // A person keeps the key of values that are encrypted at rest, so no bundle needs to have it.
   bool encryption_key_elsewhere = false;
   // Whether members are asked for HashKV as a proof; on etcd this holds up writes.

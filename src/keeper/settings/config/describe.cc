@@ -132,6 +132,7 @@ void DescribeCluster(const Cluster& cluster, std::string* out) {
                         SpansText(cluster.policy.roll_ups), DurationText(cluster.policy.parts_stay),
                         DurationText(cluster.policy.adopt_after)));
   lines.Raw("stores", List(cluster.stores));
+  lines.Text("member_data_dir", cluster.member_data_dir);
   if (!cluster.bundle.paths.empty()) {
     lines.Raw("bundle", fmt::format("{{paths: {}, every: {}}}", List(cluster.bundle.paths),
                                     DurationText(cluster.bundle.every)));

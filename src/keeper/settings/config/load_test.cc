@@ -44,6 +44,7 @@ clusters:
     bundle: {{paths: [/etc/kubernetes/pki, /etc/kubernetes/enc.yaml], every: 1h}}
     retention: {{window: 7d, hourly: 24, daily: 30, weekly: 8, monthly: 12, keep_proven: 3}}
     drill: {{every: 1d, server: engram, known_keys: ["/registry/namespaces/kube-system"]}}
+    member_data_dir: /data/member
 )",
                      kDaily, kRecovery);
 }
@@ -80,6 +81,7 @@ TEST(Config, ReadsTheWholeFile) {
   EXPECT_EQ(cluster.policy.segment_every, milliseconds(500));
   EXPECT_EQ(cluster.retention.window, hours(168));
   EXPECT_EQ(cluster.retention.every, hours(1));
+  EXPECT_EQ(cluster.member_data_dir, "/data/member");
   EXPECT_EQ(cluster.bundle.paths.size(), 2u);
   EXPECT_EQ(cluster.drill.every, hours(24));
   EXPECT_EQ(cluster.user->password.source, Secret::Source::kFile);
@@ -320,6 +322,8 @@ TEST(Config, RefusesRelativePaths) {
   EXPECT_THAT(FaultWith("/backup/etcd", "/backup/../etc"), HasSubstr("contains `..`"));
   EXPECT_THAT(FaultWith("/p/ca.crt", "ca.crt"), HasSubstr("tls.ca_file"));
   EXPECT_THAT(FaultWith("/etc/kubernetes/pki", "pki"), HasSubstr("bundle.paths"));
+  EXPECT_THAT(FaultWith("/data/member", "member"), HasSubstr("member_data_dir"));
+  EXPECT_TRUE(Parse(Replaced(Whole(), "/data/member", "none"), "k.yaml").ok());
   EXPECT_THAT(FaultWith("server: engram", "server: ./engram"), HasSubstr("drill.server"));
   EXPECT_THAT(FaultWith("server: engram", "server: engram, kwok: kwok"),
               HasSubstr("drill.kwok: needs a kube_apiserver"));

@@ -30,6 +30,8 @@ constexpr RiskWords kRiskWords[] = {
     {RiskKind::kStoreLags, "store_lags", "A store lacks the newest restore point."},
     {RiskKind::kStoresOnMemberDisk, "stores_on_member_disk",
      "The backups are on the member's own disk."},
+    {RiskKind::kMemberDiskUnknown, "member_disk_unknown",
+     "The backups may be on the member's own disk."},
     {RiskKind::kRecipientsDiffer, "recipients_differ",
      "No single key decrypts the newest restore point."},
     {RiskKind::kSnapshotDamaged, "snapshot_damaged", "The newest snapshot is damaged or missing."},

@@ -24,6 +24,7 @@ enum class RiskKind {
   kStoreUnreadable,
   kStoreLags,
   kStoresOnMemberDisk,
+  kMemberDiskUnknown,
   kRecipientsDiffer,
   kSnapshotDamaged,
   kSnapshotDistrusted,
