@@ -70,7 +70,6 @@ class Machine:
         self.processes = []
         self.units = {}  # the newest process of each
         self.ports = {}
-        self.hosts = {}  # by address, where that is not 127.0.0.1
         self.network = []  # the command that enters its network namespace, if it has one
         self.env = {"PATH": PATH, "DEBIAN_FRONTEND": "noninteractive"}
 
@@ -92,14 +91,8 @@ class Machine:
             ports[address] = free_port()
         return ports[address]
 
-    def keep_client_port(self):
-        """The keeper knows a packaged member by its port, so the member gets a loopback address of its own instead."""
-        self.ports["127.0.0.1:2379"] = 2379
-        self.hosts["127.0.0.1:2379"] = "127.79." + ".".join(str(1 + byte % 254) for byte in os.urandom(2))
-
     def localise(self, text, shared=None):
-        return re.sub(r"\b\d+\.\d+\.\d+\.\d+:(?:2379|238[01]|9380)\b",
-                      lambda found: f"{self.hosts.get(found[0], '127.0.0.1')}:{self.port(found[0], shared)}", text)
+        return re.sub(r"\b\d+\.\d+\.\d+\.\d+:(?:2379|238[01]|9380)\b", lambda found: f"127.0.0.1:{self.port(found[0], shared)}", text)
 
     def command(self, words, env=None, root=None, binds=(), read_only=False, capabilities=None):
         """The command line that runs `words` in this root, or in the image `root`. `binds` are (source, path inside, read-only)."""

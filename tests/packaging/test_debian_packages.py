@@ -31,6 +31,9 @@ def traces(machine):
 def follow(machine, block):
     """Runs a block of the manual, with start_unit in place of systemctl."""
     for line in block.splitlines():
+        if line.startswith("engram-keeper init"):  # which knows the member by its peer URL
+            settings = machine.path("/etc/engram/engram.env")
+            settings.write_text(machine.localise(settings.read_text()))
         if unit := re.fullmatch(r"systemctl (?:enable --now|start) (\S+)", line):
             machine.start_unit(unit[1])
         elif unit := re.fullmatch(r"systemctl stop (\S+)", line):
@@ -116,7 +119,6 @@ def test_the_readme_leads_to_backups_and_the_recovery_page_restores_it(debian, d
     shutil.copytree(dist("deb"), debian.path("/build/dist"))
     debian.shell("apt-get update")  # as scripts/package has done on the reader's machine
     (install,) = blocks_of("README.md", "Engram")
-    debian.keep_client_port()
     follow(debian, install)
     debian.units["engram-keeper"].wait_until("the cluster is backed up", debian.backs_up)
 
@@ -137,7 +139,6 @@ def test_purging_unused_packages_leaves_nothing(installed):
 
 
 def test_the_units_run_as_documented_and_upgrade_removal_and_purge_keep_data_and_keys(installed, dist, tmp_path):
-    installed.keep_client_port()
     for block in blocks_of("docs/install.md", "Debian packages")[1:]:
         follow(installed, block)
     server, daemon = installed.processes

@@ -2,7 +2,6 @@
 import json
 import os
 import re
-import shutil
 import subprocess
 
 import pytest
@@ -59,60 +58,14 @@ def test_a_btrfs_subvolume_is_no_mount_point(shell):
 def test_another_subvolume_of_the_members_btrfs_is_no_protection(shell):
     needs_btrfs()
     pod = json.dumps({"kind": "Pod", "spec": {"containers": [{"command": ["etcd", "--data-dir=/mounted/member"]}]}})
-    output = shell(f"""for disk in mounted real; do truncate -s 256M $disk.image; mkfs.btrfs -q $disk.image; mount -o loop $disk.image $disk; done
-                       btrfs subvolume create mounted/member; btrfs subvolume create mounted/etcd
+    output = shell(f"""for disk in mounted real; do
+                         mount -t tmpfs none $disk; truncate -s 256M $disk/image; mkfs.btrfs -q $disk/image; mount -o loop $disk/image $disk
+                       done
+                       btrfs subvolume create mounted/member; btrfs subvolume create mounted/etcd; mkdir mounted/member/member real/member
                        echo '{pod}' > etc/kubernetes/manifests/etcd.yaml
                        init --store $PWD/mounted/etcd; keeper backup; echo SAME; keeper status
                        sed -i 's,/mounted/member,/real,' etc/kubernetes/manifests/etcd.yaml; echo OTHER; keeper status""")
-    assert ["on the member's disk" in part for part in re.split("SAME|OTHER", output)[1:]] == [True, False]
-
-
-@pytest.mark.parametrize(("certificates", "data"), [("rancher/k3s/server/tls/etcd", "rancher/k3s/server/db/etcd"), ("etc/ssl/etcd/ssl", "var/lib/etcd")])
-def test_a_store_on_the_members_disk_of_a_distribution_is_no_protection(new_rig, certificates, data):
-    r = new_rig("engram", segment=0, tls=True)
-    shutil.copytree(r.tls.folder, r.folder / certificates)
-    r.keeper.configure(member_data_dir=None)
-    r.keeper.config.write_text(r.keeper.config.read_text().replace(str(r.tls.folder), str(r.folder / certificates)))
-    r.keeper.ok("backup")
-    assert "may be on the member's disk" in r.keeper.fails(rig.UNPROVEN, "status", "--check").out
-    (r.folder / data).mkdir(parents=True)
-    assert "is on the member's disk" in r.keeper.fails(rig.UNPROVEN, "status", "--check").out
-
-
-def said_of_the_disk(r, mounts):
-    """By `status`, with these mounts and no network: ["is"], ["may be"] or []."""
-    rig.tool("ip")
-    script = f"ip link set lo up; {mounts}; {rig.KEEPER} --config {r.keeper.config} status"
-    status = subprocess.run(["unshare", "--mount", "--net", "bash", "-ec", script], capture_output=True, text=True, check=True)
-    return re.findall("every store (is|may be) on the member's disk", status.stdout)
-
-
-@pytest.mark.parametrize(("endpoint", "data", "said"), [
-    ("127.0.0.1:2379", "etcd", ["is"]), ("localhost:2379", "engram", ["is"]), ("etcd.example:2379", "etcd", ["is"]), ("192.0.2.1:2379", "etcd", []),
-    ("127.0.0.1:2379", "unusual", ["may be"]), ("127.0.0.1:12379", "etcd", ["may be"]), ("etcd.example:4001", "unusual", ["may be"])])
-def test_a_store_beside_a_member_of_this_host_is_no_protection(new_rig, endpoint, data, said):
-    r = new_rig("engram", segment=0)
-    r.keeper.ok("backup")
-    r.keeper.configure(endpoints=[f"http://{endpoint}"], member_data_dir=None)
-    (r.folder / "lib" / data / "member").mkdir(parents=True)
-    (r.folder / "hosts").write_text("127.0.0.1 localhost etcd.example\n")
-    assert said_of_the_disk(r, f"mount --bind {r.folder}/hosts /etc/hosts; mount --bind {r.folder}/lib /var/lib") == said
-
-
-def test_a_pod_that_cannot_see_the_members_data_knows_only_what_the_host_has_found(new_rig):
-    r = new_rig("engram", segment=0)
-    r.keeper.ok("backup")
-    data = r.folder / "host/data"
-    data.mkdir(parents=True)
-    r.keeper.configure(member_data_dir=data)
-    pod = f"mount -t tmpfs none {data.parent}"
-    assert said_of_the_disk(r, pod) == ["may be"]
-    assert said_of_the_disk(r, "true") == said_of_the_disk(r, pod) == ["is"]
-    assert said_of_the_disk(r, f"mount -t tmpfs none {data}") == said_of_the_disk(r, pod) == []
-
-    moved = shutil.copytree(r.keeper.store(), r.folder / "moved")
-    r.keeper.configure(stores=[{**r.keeper.stores[0], "path": str(moved)}])
-    assert said_of_the_disk(r, pod) == ["may be"]
+    assert ["is on the member's disk" in part for part in re.split("SAME|OTHER", output)[1:]] == [True, False]
 
 
 def test_a_pod_that_mounts_only_the_store_takes_no_empty_mount_point_for_it(shell):

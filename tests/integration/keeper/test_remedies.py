@@ -156,9 +156,6 @@ def test_stores_on_the_members_disk(r, s3):
     assert "not protected: every store is on the member's disk" in r.keeper.ok("check").out
 
     def add_a_bucket():
-        # A keeper in a pod does not see the data directory.
-        (manifests / "etcd.yaml").write_text((manifests / "etcd.yaml").read_text().replace(str(r.member.data_dir), "/not/mounted"))
-        assert printed(r.keeper.ok("status").out, "on the member's disk")
         r.keeper.env = {**os.environ, "AWS_ACCESS_KEY_ID": "tester", "AWS_SECRET_ACCESS_KEY": "not-a-secret"}
         r.keeper.configure(stores=[*r.keeper.stores, {"name": "far", "type": "s3", "endpoint": s3.url, "bucket": "backups", "region": "us-east-1"}])
     follow(r.keeper, "on the member's disk", "add a store", add_a_bucket)

@@ -46,6 +46,9 @@ absl::Status BeginLastTested(repository::Environment env, const std::string& sta
 
 // The stores' directories that were compared with the member's disk; see member_disk.h.
 struct StorePlaces {
+  std::string data_dir;
+  std::set<std::string> seen_from;  // the disks of the root file system; see disks.h
+  std::set<std::string> of_member;  // the disks of `data_dir`
   std::set<std::string> on_member_disk;
   std::set<std::string> apart;
   friend bool operator==(const StorePlaces&, const StorePlaces&) = default;

@@ -47,7 +47,6 @@ StoreSummary SummarizeStores(const repository::Repository& stored) {
   StoreSummary summary =
       Summarize(stored.cluster(), stored.catalog(), unopened, stored.env().clock.Wall(),
                 stored.config().encryption.recipients);
-  summary.member_disk_risk = MemberDiskRisk(stored.env(), stored.config(), stored.cluster());
   const std::vector<std::string>& recipients = stored.config().encryption.recipients;
   const auto is_recipient = [&](const vault::Identity& identity) {
     return std::ranges::count(recipients, identity.recipient().ToString()) > 0;
@@ -58,6 +57,12 @@ StoreSummary SummarizeStores(const repository::Repository& stored) {
   summary.keepers =
       KeepersNow(repository::ReadLastVerdicts(repository::RecordsOf(stored), now).keepers, now);
   summary.own_writer = stored.catalog().own_writer;
+  summary.member_disk_risk =
+      stored.config().signing_key_file.empty() &&
+              std::ranges::any_of(summary.keepers, &KeeperState::Runs)
+          ? MemberDiskRiskOf(summary.keepers)
+          : MemberDiskRisk(stored.env(), stored.config(), stored.cluster(),
+                           summary.newest_snapshot.value_or(catalog::Object()).members);
   return summary;
 }
 

@@ -1,6 +1,7 @@
 #include "agent/keepers.h"
 
 #include <fmt/format.h>
+#include <fmt/ranges.h>
 
 #include <algorithm>
 #include <tuple>
@@ -75,6 +76,15 @@ std::optional<catalog::Time> ReleasedAt(const std::vector<repository::KeeperReco
     }
   }
   return released;
+}
+
+catalog::Risk RiskOn(const std::vector<std::string>& hosts, const repository::Cause& cause) {
+  std::string_view text = cause.text;
+  if (text.ends_with('.')) text.remove_suffix(1);  // a title does
+  return {cause.kind,
+          fmt::format("on {}: {}", fmt::join(hosts, ", "), text),
+          "to see what to do, run",
+          {catalog::Remedy::kStatus}};
 }
 
 std::vector<KeeperState> KeepersNow(const std::vector<repository::KeeperRecord>& records,

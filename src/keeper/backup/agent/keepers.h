@@ -38,6 +38,9 @@ struct KeeperState {
   std::string SilenceText() const;
 };
 
+// What the keepers on these hosts have recorded, for a reader elsewhere.
+catalog::Risk RiskOn(const std::vector<std::string>& hosts, const repository::Cause& cause);
+
 // Those that are expected, by host.
 std::vector<KeeperState> KeepersNow(const std::vector<repository::KeeperRecord>& records,
                                     catalog::Time now);

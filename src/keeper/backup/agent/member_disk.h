@@ -1,23 +1,31 @@
 // Whether the backups would be lost with the disk of the member on this host. Blocking; any thread.
 //
 // etcd does not tell its clients where its data lies. The keeper knows that from `member_data_dir`,
-// from the member's static pod or its unit's settings in `bundle.paths`, from the certificates of
-// k3s, RKE2, Kubespray or kubeadm if it uses them where they lie, or because a packaged member
-// serves it on this host's port 2379. A keeper in a pod may not see that directory, so each command
-// on the host that can, such as `init` and `status`, leaves what it found in the state directory.
+// from the member's static pod or its unit's settings in `bundle.paths`, or from the certificates
+// of k3s, RKE2, Kubespray or kubeadm if it uses them where they lie. A keeper in a pod may not see
+// that directory, so each command on the host that can, such as `init` and `status`, leaves what it
+// found in the state directory.
 #pragma once
 
 #include <optional>
+#include <vector>
 
+#include "agent/keepers.h"
+#include "catalog/inventory.h"
 #include "catalog/risk.h"
 #include "config/config.h"
 #include "repository/setup.h"
 
 namespace agent {
 
-// Nothing if this host has no member, or if some store is known to be apart from it.
+// Nothing if this host has no member, or if some store is known to be apart from it. `members` may
+// be more than the endpoints name.
 std::optional<catalog::Risk> MemberDiskRisk(repository::Environment env,
                                             const config::Config& config,
-                                            const config::Cluster& cluster);
+                                            const config::Cluster& cluster,
+                                            const std::vector<catalog::Member>& members);
+
+// The same by the keepers' last verdicts, for a command that has none of their configurations.
+std::optional<catalog::Risk> MemberDiskRiskOf(const std::vector<KeeperState>& keepers);
 
 }  // namespace agent

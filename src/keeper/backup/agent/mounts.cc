@@ -8,6 +8,16 @@
 #include "absl/strings/str_replace.h"
 
 namespace agent {
+namespace {
+
+constexpr std::string_view kUpperDir = "upperdir=";
+
+std::string Unescaped(std::string_view path) {
+  return absl::StrReplaceAll(std::string(path),
+                             {{"\\040", " "}, {"\\011", "\t"}, {"\\012", "\n"}, {"\\134", "\\"}});
+}
+
+}  // namespace
 
 std::optional<MountEntry> MountHolding(std::string_view table, const std::string& path) {
   std::optional<MountEntry> holding;
@@ -20,8 +30,11 @@ std::optional<MountEntry> MountHolding(std::string_view table, const std::string
     for (std::string field; fields >> field && field != "-";)
       mount.follows_host = mount.follows_host || field.starts_with("master:");
     if (!(fields >> mount.type >> mount.source)) continue;
-    mount.point = absl::StrReplaceAll(
-        mount.point, {{"\\040", " "}, {"\\011", "\t"}, {"\\012", "\n"}, {"\\134", "\\"}});
+    mount.point = Unescaped(mount.point);
+    for (std::string option; std::getline(fields, option, ',');) {
+      if (option.starts_with(kUpperDir))
+        mount.upper_dir = Unescaped(option.substr(kUpperDir.size()));
+    }
     // Of two on one point, the later one covers the other.
     if ((mount.point == "/" || (path + "/").starts_with(mount.point + "/")) &&
         (!holding.has_value() || holding->point.size() <= mount.point.size())) {

@@ -17,6 +17,7 @@ struct MountEntry {
   uint64_t id = 0;
   std::string device;  // "8:1", of the file system: the same for all subvolumes of a btrfs
   std::string point, type, source;
+  std::string upper_dir;      // to which an overlay writes
   bool follows_host = false;  // it is a slave of a mount in another namespace
 };
 

@@ -1,7 +1,6 @@
 #include "agent/verdict.h"
 
 #include <fmt/format.h>
-#include <fmt/ranges.h>
 
 #include <algorithm>
 #include <functional>
@@ -325,10 +324,7 @@ void AdoptVerdictsOf(const std::vector<KeeperState>& keepers, Verdict* verdict) 
                        kind == RiskKind::kMembersDisagree || kind == RiskKind::kHistoryDiverged ||
                        kind == RiskKind::kClusterSplit;
     if (std::ranges::count(verdict->risks, kind, &Risk::kind) > 0) continue;
-    verdict->risks.push_back({kind,
-                              fmt::format("on {}: {}", fmt::join(said.first, ", "), said.second),
-                              "to see what to do, run",
-                              {Remedy::kStatus}});
+    verdict->risks.push_back(RiskOn(said.first, {.kind = kind, .text = said.second}));
   }
 }
 

@@ -75,7 +75,7 @@ void CheckRetention(const config::Cluster& cluster, CheckResult& checks) {
 
 void CheckMemberDisk(repository::Environment env, const config::Config& config,
                      const config::Cluster& cluster, CheckResult& checks) {
-  if (const auto risk = agent::MemberDiskRisk(env, config, cluster))
+  if (const auto risk = agent::MemberDiskRisk(env, config, cluster, /*members=*/{}))
     checks.Warning("cluster " + cluster.name, "not protected: " + risk->Sentence());
 }
 

@@ -1,0 +1,66 @@
+#include "agent/disks.h"
+
+#include <fmt/format.h>
+#include <sys/sysmacros.h>
+
+#include <filesystem>
+#include <fstream>
+#include <system_error>
+
+#include "agent/mounts.h"
+
+namespace agent {
+namespace {
+
+void AddDisksOf(base::Files& files, const std::string& path, std::set<std::string>* disks);
+
+// Through partitions, loop devices, and the devices that LVM, RAID and dm-crypt are made of.
+void AddDisksBelow(base::Files& files, const std::filesystem::path& device,
+                   std::set<std::string>* disks) {
+  std::error_code error;
+  const std::filesystem::path real = std::filesystem::canonical(device, error);
+  if (error) return;
+  if (std::filesystem::exists(real / "partition", error))
+    return AddDisksBelow(files, real.parent_path(), disks);
+  disks->insert(real.filename());
+  if (std::string image; std::getline(std::ifstream(real / "loop/backing_file"), image))
+    AddDisksOf(files, image, disks);
+  for (std::filesystem::directory_iterator part(real / "slaves", error), end; part != end;
+       part.increment(error)) {
+    AddDisksBelow(files, part->path(), disks);
+  }
+}
+
+// An overlay, a btrfs subvolume and a ZFS dataset each have a device number of their own, and no
+// block device.
+void AddDisksOfMount(base::Files& files, const std::string& path, std::set<std::string>* disks) {
+  std::error_code error;
+  const auto mount = MountHolding(MountTable(), std::filesystem::canonical(path, error));
+  if (error || !mount.has_value()) return;
+  if (!mount->upper_dir.empty()) AddDisksOf(files, mount->upper_dir, disks);
+  if (mount->type == "zfs")
+    disks->insert("ZFS pool " + mount->source.substr(0, mount->source.find('/')));
+  if (mount->type != "btrfs") return;
+  disks->insert("btrfs " + mount->device);
+  const std::filesystem::path device = std::filesystem::weakly_canonical(mount->source, error);
+  if (!error) AddDisksBelow(files, "/sys/class/block" / device.filename(), disks);
+}
+
+void AddDisksOf(base::Files& files, const std::string& path, std::set<std::string>* disks) {
+  const auto info = files.Stat(path);
+  if (!info.ok()) return;
+  const std::string number = fmt::format("{}:{}", major(info->device), minor(info->device));
+  if (!disks->insert(number).second) return;
+  AddDisksBelow(files, "/sys/dev/block/" + number, disks);
+  if (major(info->device) == 0) AddDisksOfMount(files, path, disks);
+}
+
+}  // namespace
+
+std::set<std::string> DisksOf(base::Files& files, const std::string& path) {
+  std::set<std::string> disks;
+  AddDisksOf(files, path, &disks);
+  return disks;
+}
+
+}  // namespace agent

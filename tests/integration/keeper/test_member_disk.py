@@ -1,0 +1,100 @@
+"""A store counts as protection only if it is known not to share a disk with the member of the keeper's host."""
+import os
+import re
+import shutil
+import subprocess
+
+import pytest
+import rig
+
+pytestmark = pytest.mark.skipif(os.geteuid() != 0, reason="mounting needs root")
+IS, MAY_BE, APART = ["is"], ["may be"], []
+
+
+@pytest.fixture
+def r(new_rig):
+    """Its store is on the disk of the folder `host/data`, which stands for the member's."""
+    made = new_rig("engram", segment=0)
+    made.keeper.ok("backup")
+    (made.folder / "host/data/member").mkdir(parents=True)
+    made.keeper.configure(member_data_dir=made.folder / "host/data")
+    return made
+
+
+def said(r, script):
+    """Of the member's disk, by each `status` of the script. It has its own mounts and no network. `pod` has its own root, and no `host`."""
+    rig.tool("ip")
+    start = f"""ip link set lo up
+                status() {{ {rig.KEEPER} --config {r.keeper.config} status; echo END; }}
+                pod() {{ unshare --mount bash -ec 'mkdir -p root; mount -t tmpfs none root; mount -t tmpfs none host
+                           for top in /*/; do [ -L ${{top%/}} ] && cp -a ${{top%/}} root || {{ mkdir root$top; mount --rbind $top root$top; }}; done
+                           chroot root bash -ec status'; }}
+                export -f status\n"""
+    done = subprocess.run(["unshare", "--mount", "--net", "bash", "-ec", start + script], cwd=r.folder, capture_output=True, text=True, timeout=120)
+    assert done.returncode == 0, done.stderr
+    return [re.findall("every store (is|may be) on the member's disk", part) for part in done.stdout.split("END")[:-1]]
+
+
+@pytest.mark.parametrize(("certificates", "data"), [("rancher/k3s/server/tls/etcd", "rancher/k3s/server/db/etcd"), ("etc/ssl/etcd/ssl", "var/lib/etcd")])
+def test_a_store_on_the_members_disk_of_a_distribution_is_no_protection(new_rig, certificates, data):
+    r = new_rig("engram", segment=0, tls=True)
+    shutil.copytree(r.tls.folder, r.folder / certificates)
+    r.keeper.configure(member_data_dir=None)
+    r.keeper.config.write_text(r.keeper.config.read_text().replace(str(r.tls.folder), str(r.folder / certificates)))
+    r.keeper.ok("backup")
+    assert "may be on the member's disk" in r.keeper.fails(rig.UNPROVEN, "status", "--check").out
+    (r.folder / data / "member").mkdir(parents=True)
+    assert "is on the member's disk" in r.keeper.fails(rig.UNPROVEN, "status", "--check").out
+
+
+@pytest.mark.parametrize(("endpoint", "wanted"), [
+    ("127.0.0.1:2379", MAY_BE), ("localhost:12379", MAY_BE), ("[::1]:4001", MAY_BE), ("10.0.0.2:2379", MAY_BE), ("own.test:2379", MAY_BE),
+    ("unknown.test:2379", MAY_BE), ("other.test:2379", APART), ("192.0.2.1:2379", APART)])
+def test_an_endpoint_that_may_be_this_host_needs_the_data_directory(r, endpoint, wanted):
+    r.keeper.configure(endpoints=[f"http://{endpoint}"], member_data_dir=None)
+    (r.folder / "hosts").write_text("127.0.0.1 localhost\n10.0.0.1 own.test\n192.0.2.1 other.test\n")
+    assert said(r, """ip address add 10.0.0.1/24 dev lo; ip address add 10.0.0.2/24 dev lo; echo 1 >/proc/sys/net/ipv4/ip_nonlocal_bind
+                      mount --bind hosts /etc/hosts; mount -t tmpfs none /var/lib; mkdir -p /var/lib/etcd/member; status""") == [wanted]
+
+
+def test_a_member_of_this_host_counts_though_the_endpoints_leave_it_out(new_rig):
+    r = new_rig("engram", segment=0)
+    r.client.call("/v3/cluster/member/add", {"peerURLs": [f"http://127.0.0.1:{rig.free_port()}"], "isLearner": True})
+    r.keeper.ok("backup")
+    r.keeper.configure(endpoints=["http://192.0.2.1:2379"], member_data_dir=None)
+    assert said(r, "status") == [MAY_BE]
+
+
+def test_the_data_directory_must_hold_a_member(r):
+    assert said(r, """status
+                      mount -t tmpfs none host/data; status
+                      ln -s $PWD host/data/member; status
+                      rm host/data/member; mkdir host/data/member; status
+                      rmdir host/data/member; status; pod""") == [IS, MAY_BE, IS, APART, MAY_BE, MAY_BE]
+
+
+def test_a_pod_that_cannot_see_the_members_data_knows_only_what_the_host_has_found(r):
+    elsewhere, store = "mount -t tmpfs none host/data; mkdir host/data/member", r.keeper.store()
+    assert said(r, f"""pod; status; pod
+                       {elsewhere}; status; pod
+                       cp -a {store} host/data/store; mount --bind host/data/store {store}; pod; umount {store}; pod
+                       sed -i s,host/data,host/other, {r.keeper.config}; pod""") == [MAY_BE, IS, IS, APART, APART, MAY_BE, APART, MAY_BE]
+
+
+@pytest.mark.parametrize("mount", ["truncate -s 64M image; mkfs.ext4 -q image; mount -o loop image $store",
+                                   "mkdir lower 'up per' work; mount -t overlay -o \"lowerdir=lower,upperdir=$PWD/up per,workdir=work\" none $store"])
+def test_a_file_system_that_lies_on_the_members_disk_is_no_protection(r, mount):
+    rig.tool("mkfs.ext4")
+    assert said(r, f"store={r.keeper.store()}; cp -a $store copy; {mount}; cp -a copy/. $store; status") == [IS]
+
+
+@pytest.mark.parametrize("is_apart", [False, True])
+def test_a_command_without_the_configuration_asks_the_keepers(r, is_apart):
+    r.keeper.configure(member_data_dir="none" if is_apart else r.member.data_dir)
+    r.keeper.start(wait=False)
+
+    def status():
+        return r.keeper.plain("status", "--store", str(r.keeper.store()), "--endpoints", r.member.url, "--identity", str(r.keeper.identity),
+                              "--trusted-signer", r.keeper.signer, "-o", "json").json[0]
+    rig.wait_for("the keeper's verdict", lambda: status()["keepers"])
+    assert [re.findall("every store (is|may be) on", risk) for risk in status()["risks"] if "member's disk" in risk] == ([] if is_apart else [IS])
