@@ -85,7 +85,7 @@ def test_a_reader_sees_what_the_keepers_say(two, member, tmp_path):
     wait_for("the cause", lambda: re.search(r"- on \S+: the cluster does not respond: .*\n +engram-keeper status prod", reader.run("status").out))
     assert b"does not respond" not in b"".join(path.read_bytes() for path in first.objects(kind="prod=verdicts"))
     reader.flags.pop()
-    assert "The cluster does not respond." in reader.run("status").out, "without an identity"
+    assert "The cluster does not respond: to see what to do" in reader.run("status").out, "without an identity"
 
     member.start()
     assert reader.awaits("protected", "stopped")["protected"]

@@ -347,7 +347,9 @@ def test_no_endpoints(r):
     status = ["status", f"--store={r.keeper.store(0)}", f"--trusted-signer={r.keeper.signer}"]
     assert printed(r.keeper.plain(*status).out, "is unknown") == [("the state of the cluster is unknown: give --endpoints", "")]
     r.keeper.ok("drill", "run")
-    assert r.keeper.plain(*status, "--check", f"--endpoints={r.member.url}").code == 0
+    # With neither a configuration nor a daemon, nothing tells where the member's data lies.
+    ((risk, _),) = printed(r.keeper.plain(*status, f"--endpoints={r.member.url}").out, "")
+    assert risk.startswith("every store may be on the member's disk")
 
 
 @raises("kClusterSplit")
