@@ -12,6 +12,7 @@ from generated_history import Workload, deployment
 from harness.db_file import without_checksums
 from harness.ssh_hosts import MANIFESTS, Plane
 from rig import DAMAGED, OK, UNPROVEN, USAGE, Member, program, wait_for
+from test_backup_loss import shift_clock
 from test_compacted_position import SERVERS, rig_of
 from test_membership import share_store
 from test_recover import hold
@@ -228,7 +229,7 @@ def test_a_time_that_no_keeper_watched_says_when_its_state_was_recorded(new_rig)
     r.keeper.start().archived(common)
     r.keeper.kill()
     put_keys(r, "lost", 6)
-    lost = now()
+    lost, lost_at = now(), time.time()
     revert(r)
     r.keeper.start().archived(put_keys(r, "kept", 1))
     watched = now()
@@ -237,6 +238,10 @@ def test_a_time_that_no_keeper_watched_says_when_its_state_was_recorded(new_rig)
     assert set(state_in(run)) == {"/common"} and "last recorded before that time" in run.err, run
     run = r.keeper.ok("export", "--at", watched)
     assert set(state_in(run)) == keys("kept", 1) and "last recorded before that time" not in run.err, run
+
+    # Also if that time is less than a second ago.
+    shift_clock(r.keeper, lost_at - time.time())
+    assert "last recorded before that time" in r.keeper.ok("export", "--at", lost).err
 
 
 def test_an_idle_time_before_a_gap_is_not_in_it(new_rig):

@@ -254,8 +254,7 @@ absl::StatusOr<catalog::RestorePoint> PointOfTime(
     const Context& context, const Backups& backups, catalog::Time time,
     const std::optional<catalog::Timeline>& timeline) {
   const catalog::Inventory& inventory = backups.inventory();
-  // For that, FindAtTime asks the cluster.
-  const bool is_now = context.env.clock.Wall() - time < std::chrono::seconds(1);
+  const bool is_recent = context.env.clock.Wall() - time < std::chrono::seconds(1);
   auto planned =
       PointOrFailure(FindAtTime(context, inventory, time, timeline), inventory, time, timeline);
   if (planned.ok()) planned = SettleTime(context, backups, *planned, time, timeline);
@@ -273,6 +272,8 @@ absl::StatusOr<catalog::RestorePoint> PointOfTime(
     context.messages.Warn(fmt::format("the keepers' clocks differed by {} or more around that time",
                                       text::SpanText(point.clocks_differ_by)));
   }
+  // For that, FindAtTime asks the cluster.
+  const bool is_now = is_recent && point.revisions_after == 0;
   if (!is_now && !forks.WasWatched(exact, time)) {
     context.messages.Note(fmt::format(
         "this is the state that was last recorded before that time, at {}; writes that a revert "
