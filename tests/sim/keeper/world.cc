@@ -24,6 +24,7 @@ config::Config BaseConfig(const Shape& shape, std::string_view store_prefix,
   config::Cluster& cluster = config.clusters.emplace_back();
   cluster.name = "prod";
   cluster.endpoints = ModelEndpoints();
+  cluster.member_data_dir = config::kNoMember;
   cluster.policy = {.like = "production",
                     .full_every = kSnapshotEvery,
                     .segment_every = shape.archive ? shape.SegmentEvery() : base::Duration(0),
