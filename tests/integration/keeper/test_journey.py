@@ -42,7 +42,7 @@ def journey(kind, tls, load_class=Load, changes=CHANGES, revisions=RANDOM_REVISI
         lost_seconds = killed - min((a[2] for a in lost), default=killed)
         if ALL:  # a keeper that the scheduler holds up loses more, so this needs a quiet machine
             allowed = SEGMENT_SECONDS + 1.0  # one write to a store takes far less than a second here
-            assert lost_seconds <= allowed, f"lost {lost_seconds:.2f} s, {newest - latest} revisions; allowed are {allowed} s"
+            assert lost_seconds <= allowed, f"lost {lost_seconds:.2f} s, {newest - latest} revisions; allowed are {allowed} s\n{keeper.log()}"
         else:
             assert latest >= stored, f"restored {latest}, although the keeper reported {stored} as stored"
         assert latest <= newest + 2, f"restored {latest}, acknowledged were {newest}"
