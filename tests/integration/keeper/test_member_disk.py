@@ -73,6 +73,26 @@ def test_the_data_directory_must_hold_a_member(r):
                       rmdir host/data/member; status; pod""") == [IS, MAY_BE, IS, APART, MAY_BE, MAY_BE]
 
 
+@pytest.mark.parametrize("kind", ["engram", "etcd"])
+def test_a_data_directory_that_the_member_has_left_tells_nothing(new_rig, kind):
+    r = new_rig(kind, segment=0)
+    r.keeper.ok("backup")
+    left = shutil.copytree(r.member.data_dir, r.folder / "left")
+
+    def said_with(data_dir):
+        r.keeper.configure(member_data_dir=data_dir)
+        return re.findall("every store (is|may be) on the member's disk", r.keeper.ok("status").out)
+    assert (said_with(r.member.data_dir), said_with(left)) == (IS, MAY_BE)
+    r.member.kill()
+    assert said_with(r.member.data_dir) == IS, "a member that is down has not moved"
+
+
+def test_a_folder_that_hides_the_data_directory_does_not_stand_for_it(r):
+    without_rights = "setpriv --bounding-set=-dac_override,-dac_read_search bash -ec status"
+    assert said(r, f"""mount -t tmpfs none host; mkdir host/data; mount --bind $PWD host/data; mkdir member
+                       chmod 0 host; {without_rights}; status""") == [MAY_BE, IS]
+
+
 def test_a_pod_that_cannot_see_the_members_data_knows_only_what_the_host_has_found(r):
     elsewhere, store = "mount -t tmpfs none host/data; mkdir host/data/member", r.keeper.store()
     assert said(r, f"""pod; status; pod
@@ -98,3 +118,5 @@ def test_a_command_without_the_configuration_asks_the_keepers(r, is_apart):
                               "--trusted-signer", r.keeper.signer, "-o", "json").json[0]
     rig.wait_for("the keeper's verdict", lambda: status()["keepers"])
     assert [re.findall("every store (is|may be) on", risk) for risk in status()["risks"] if "member's disk" in risk] == ([] if is_apart else [IS])
+    r.keeper.stop()
+    assert [re.findall("every store (is|may be) on", risk) for risk in status()["risks"] if "member's disk" in risk] == [MAY_BE if is_apart else IS]

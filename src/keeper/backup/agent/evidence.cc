@@ -57,12 +57,14 @@ StoreSummary SummarizeStores(const repository::Repository& stored) {
   summary.keepers =
       KeepersNow(repository::ReadLastVerdicts(repository::RecordsOf(stored), now).keepers, now);
   summary.own_writer = stored.catalog().own_writer;
-  summary.member_disk_risk =
-      stored.config().signing_key_file.empty() &&
-              std::ranges::any_of(summary.keepers, &KeeperState::Runs)
-          ? MemberDiskRiskOf(summary.keepers)
-          : MemberDiskRisk(stored.env(), stored.config(), stored.cluster(),
-                           summary.newest_snapshot.value_or(catalog::Object()).members);
+  const bool is_reader = stored.config().signing_key_file.empty();
+  if (is_reader) summary.member_disk_risk = MemberDiskRiskOf(summary.keepers);
+  if (!summary.member_disk_risk.has_value() &&
+      !(is_reader && std::ranges::any_of(summary.keepers, &KeeperState::Runs))) {
+    summary.member_disk_risk =
+        MemberDiskRisk(stored.env(), stored.config(), stored.cluster(),
+                       summary.newest_snapshot.value_or(catalog::Object()).members);
+  }
   return summary;
 }
 

@@ -1,88 +1,25 @@
 #include "agent/member_disk.h"
 
 #include <fmt/format.h>
-#include <netdb.h>
-#include <sys/socket.h>
 
 #include <algorithm>
-#include <chrono>
 #include <set>
 #include <string>
 
-#include "absl/strings/str_replace.h"
 #include "agent/daemon_files.h"
 #include "agent/disks.h"
+#include "agent/local_member.h"
 #include "base/log.h"
-#include "base/urls.h"
-#include "bundle/needs.h"
-#include "net/lookup.h"
-#include "net/sockets.h"
 #include "repository/repository.h"
 #include "repository/store_setup.h"
 
 namespace agent {
 namespace {
 
-constexpr base::Duration kLookupPatience = std::chrono::seconds(3);
-
-// Only from an address of this host is there a route, also with IPv4's `ip_nonlocal_bind`.
-bool IsOwnAddress(const std::string& ip) {
-  const addrinfo hints{.ai_flags = AI_NUMERICHOST, .ai_socktype = SOCK_DGRAM};
-  addrinfo* address = nullptr;
-  if (::getaddrinfo(ip.c_str(), nullptr, &hints, &address) != 0) return false;
-  const net::Fd socket(::socket(address->ai_family, SOCK_DGRAM | SOCK_CLOEXEC, 0));
-  const bool own = ::bind(socket.get(), address->ai_addr, address->ai_addrlen) == 0 &&
-                   ::connect(socket.get(), address->ai_addr, address->ai_addrlen) == 0;
-  ::freeaddrinfo(address);
-  return own;
-}
-
-std::string HostOf(const std::string& url) {
-  return absl::StrReplaceAll(base::ParseUrl(url).value_or(base::Url()).host, {{"%25", "%"}});
-}
-
-bool MayHaveMember(const config::Cluster& cluster, const std::vector<catalog::Member>& members) {
-  if (cluster.endpoints.empty()) return false;  // nothing is said of the cluster then
-  std::set<std::string> hosts, endpoints;
-  for (const std::string& url : cluster.endpoints) endpoints.insert(HostOf(url));
-  // A lone member may call itself "localhost" wherever it runs.
-  if (members.size() > 1) {
-    for (const catalog::Member& member : members)
-      for (const std::string& url : member.peer_urls) hosts.insert(HostOf(url));
-  }
-  hosts.insert(endpoints.begin(), endpoints.end());
-  hosts.erase("");
-  for (const std::string& host : hosts) net::LookUp(host);  // all at once
-  return std::ranges::any_of(hosts, [&](const std::string& host) {
-    if (host == repository::HostName()) return true;
-    const auto ips = net::AwaitAddresses(host, kLookupPatience, [] { return false; });
-    // Only the members need to know each other's names.
-    return ips.ok() ? std::ranges::any_of(*ips, IsOwnAddress) : endpoints.contains(host);
-  });
-}
-
-// Empty if it is not known.
-std::string DataDirOfMember(const config::Cluster& cluster) {
-  if (!cluster.member_data_dir.empty()) return cluster.member_data_dir;
-  if (std::string dir = bundle::MemberDataDir(cluster.bundle.paths); !dir.empty()) return dir;
-  const std::string certificates = base::DirName(cluster.tls.ca_file);
-  const auto above = [&](std::string_view folder) -> std::optional<std::string> {
-    if (!certificates.ends_with(folder)) return std::nullopt;
-    return certificates.substr(0, certificates.size() - folder.size());
-  };
-  if (const auto k3s = above("/server/tls/etcd")) return *k3s + "/server/db/etcd";  // and RKE2
-  if (const auto kubespray = above("/etc/ssl/etcd/ssl")) return *kubespray + "/var/lib/etcd";
-  if (const auto kubeadm = above("/etc/kubernetes/pki/etcd"))
-    return bundle::MemberDataDir({*kubeadm + "/etc/kubernetes"});
-  return "";
-}
-
 // Empty unless `data_dir` holds a member's data, or only its owner may look inside.
 std::set<std::string> DisksOfMember(base::Files& files, const std::string& data_dir) {
-  std::string path = base::JoinPath(data_dir, "member");
-  while (absl::IsPermissionDenied(files.Stat(path).status()) && path != "/")
-    path = base::DirName(path);
-  return DisksOf(files, path);
+  const std::string member = base::JoinPath(data_dir, "member");
+  return DisksOf(files, absl::IsPermissionDenied(files.Stat(member).status()) ? data_dir : member);
 }
 
 // As seen now, or else as a command on the host last saw them.
@@ -104,6 +41,7 @@ StorePlaces FindPlaces(repository::Environment env, const config::Config& config
     std::erase_if(saved.apart, [&](const std::string& folder) { return is_shared(folder, saved); });
     return saved;
   }
+  if (IsLeftOver(env.files, cluster, data_dir)) found.of_member.clear();
   if (!found.of_member.empty()) {
     for (const std::string& folder : folders)
       (is_shared(folder, found) ? found.on_member_disk : found.apart).insert(folder);
@@ -153,9 +91,9 @@ std::optional<catalog::Risk> MemberDiskRisk(repository::Environment env,
       catalog::RiskKind::kMemberDiskUnknown,
       fmt::format("every store may be on the member's disk, since the keeper {}",
                   data_dir.empty() ? "does not know its data directory"
-                                   : "sees no `member` folder in " + data_dir),
-      "set `member_data_dir` to the data directory (`none` if this host has no member), restart "
-      "the keeper, and on the host run",
+                                   : "does not see that the member uses " + data_dir),
+      "set `member_data_dir` to the data directory (`none` if this host has no member), start or "
+      "restart the daemon, and on the host run",
       {catalog::Remedy::kCheck}};
 }
 

@@ -1,10 +1,7 @@
 // Whether the backups would be lost with the disk of the member on this host. Blocking; any thread.
 //
-// etcd does not tell its clients where its data lies. The keeper knows that from `member_data_dir`,
-// from the member's static pod or its unit's settings in `bundle.paths`, or from the certificates
-// of k3s, RKE2, Kubespray or kubeadm if it uses them where they lie. A keeper in a pod may not see
-// that directory, so each command on the host that can, such as `init` and `status`, leaves what it
-// found in the state directory.
+// A keeper in a pod may not see that member's data directory, so each command on the host that can,
+// such as `init` and `status`, leaves what it found in the state directory.
 #pragma once
 
 #include <optional>
