@@ -94,7 +94,7 @@ class WatchLoop {
   // `on_auth_change` is called soon after users, roles or the state of auth have changed.
   void AddStream(const void* stream, std::function<void()> on_auth_change) {
     streams.fetch_add(1, std::memory_order_relaxed);
-    auth_listeners_.emplace(stream, std::move(on_auth_change));
+    auth_listeners_[stream] = std::move(on_auth_change);
     if (!std::exchange(looks_at_auth_, true)) LookAtAuthLater();
   }
   void RemoveStream(const void* stream) {
