@@ -47,22 +47,13 @@ def test_a_store_on_the_members_disk_of_a_distribution_is_no_protection(new_rig,
     assert "is on the member's disk" in r.keeper.fails(rig.UNPROVEN, "status", "--check").out
 
 
-@pytest.mark.parametrize(("endpoint", "wanted"), [
-    ("127.0.0.1:2379", MAY_BE), ("localhost:12379", MAY_BE), ("[::1]:4001", MAY_BE), ("10.0.0.2:2379", MAY_BE), ("own.test:2379", MAY_BE),
-    ("unknown.test:2379", MAY_BE), ("other.test:2379", APART), ("192.0.2.1:2379", APART)])
-def test_an_endpoint_that_may_be_this_host_needs_the_data_directory(r, endpoint, wanted):
+@pytest.mark.parametrize("endpoint", ["127.0.0.1:2379", "localhost:12379", "[::1]:4001", "unknown.test:2379", "192.0.2.1:2379"])
+def test_neither_an_address_nor_a_usual_place_tells_where_the_members_data_is(r, endpoint):
+    """Another address may be that of a container on this host, or of the host that shares the store."""
     r.keeper.configure(endpoints=[f"http://{endpoint}"], member_data_dir=None)
-    (r.folder / "hosts").write_text("127.0.0.1 localhost\n10.0.0.1 own.test\n192.0.2.1 other.test\n")
-    assert said(r, """ip address add 10.0.0.1/24 dev lo; ip address add 10.0.0.2/24 dev lo; echo 1 >/proc/sys/net/ipv4/ip_nonlocal_bind
-                      mount --bind hosts /etc/hosts; mount -t tmpfs none /var/lib; mkdir -p /var/lib/etcd/member; status""") == [wanted]
-
-
-def test_a_member_of_this_host_counts_though_the_endpoints_leave_it_out(new_rig):
-    r = new_rig("engram", segment=0)
-    r.client.call("/v3/cluster/member/add", {"peerURLs": [f"http://127.0.0.1:{rig.free_port()}"], "isLearner": True})
-    r.keeper.ok("backup")
-    r.keeper.configure(endpoints=["http://192.0.2.1:2379"], member_data_dir=None)
-    assert said(r, "status") == [MAY_BE]
+    assert said(r, "mount -t tmpfs none /var/lib; mkdir -p /var/lib/etcd/member; status") == [MAY_BE]
+    r.keeper.configure(member_data_dir="none")
+    assert said(r, "status") == [APART]
 
 
 def test_the_data_directory_must_hold_a_member(r):

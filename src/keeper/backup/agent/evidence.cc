@@ -61,9 +61,7 @@ StoreSummary SummarizeStores(const repository::Repository& stored) {
   if (is_reader) summary.member_disk_risk = MemberDiskRiskOf(summary.keepers);
   if (!summary.member_disk_risk.has_value() &&
       !(is_reader && std::ranges::any_of(summary.keepers, &KeeperState::Runs))) {
-    summary.member_disk_risk =
-        MemberDiskRisk(stored.env(), stored.config(), stored.cluster(),
-                       summary.newest_snapshot.value_or(catalog::Object()).members);
+    summary.member_disk_risk = MemberDiskRisk(stored.env(), stored.config(), stored.cluster());
   }
   return summary;
 }

@@ -7,14 +7,12 @@
 #include <algorithm>
 #include <chrono>
 #include <optional>
-#include <set>
 
 #include "absl/strings/str_replace.h"
 #include "base/urls.h"
 #include "bundle/needs.h"
 #include "net/lookup.h"
 #include "net/sockets.h"
-#include "repository/setup.h"
 
 namespace agent {
 namespace {
@@ -71,26 +69,6 @@ bool HasUnusedWal(base::Files& files, const std::string& data_dir) {
 }
 
 }  // namespace
-
-bool MayHaveMember(const config::Cluster& cluster, const std::vector<catalog::Member>& members) {
-  if (cluster.endpoints.empty()) return false;  // nothing is said of the cluster then
-  std::set<std::string> hosts, endpoints;
-  for (const std::string& url : cluster.endpoints) endpoints.insert(HostOf(url));
-  // A lone member may call itself "localhost" wherever it runs.
-  if (members.size() > 1) {
-    for (const catalog::Member& member : members)
-      for (const std::string& url : member.peer_urls) hosts.insert(HostOf(url));
-  }
-  hosts.insert(endpoints.begin(), endpoints.end());
-  hosts.erase("");
-  for (const std::string& host : hosts) net::LookUp(host);  // all at once
-  return std::ranges::any_of(hosts, [&](const std::string& host) {
-    if (host == repository::HostName()) return true;
-    const auto ips = AddressesOf(host);
-    // Only the members need to know each other's names.
-    return ips.ok() ? std::ranges::any_of(*ips, IsOwnAddress) : endpoints.contains(host);
-  });
-}
 
 std::string DataDirOfMember(const config::Cluster& cluster) {
   if (!cluster.member_data_dir.empty()) return cluster.member_data_dir;

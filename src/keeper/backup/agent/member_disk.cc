@@ -58,8 +58,7 @@ StorePlaces FindPlaces(repository::Environment env, const config::Config& config
 
 std::optional<catalog::Risk> MemberDiskRisk(repository::Environment env,
                                             const config::Config& config,
-                                            const config::Cluster& cluster,
-                                            const std::vector<catalog::Member>& members) {
+                                            const config::Cluster& cluster) {
   if (cluster.member_data_dir == config::kNoMember) return std::nullopt;
   std::set<std::string> folders;
   for (const std::string& name : cluster.stores) {
@@ -86,13 +85,14 @@ std::optional<catalog::Risk> MemberDiskRisk(repository::Environment env,
                            {catalog::Remedy::kCopy}};
     }
   }
-  if (cluster.member_data_dir.empty() && !MayHaveMember(cluster, members)) return std::nullopt;
+  if (cluster.endpoints.empty()) return std::nullopt;  // that is a risk of its own
   return catalog::Risk{
       catalog::RiskKind::kMemberDiskUnknown,
       fmt::format("every store may be on the member's disk, since the keeper {}",
                   data_dir.empty() ? "does not know its data directory"
                                    : "does not see that the member uses " + data_dir),
-      "set `member_data_dir` to the data directory (`none` if this host has no member), start or "
+      "set `member_data_dir` to the data directory (`none` if the stores are on no member's "
+      "machine), start or "
       "restart the daemon, and on the host run",
       {catalog::Remedy::kCheck}};
 }

@@ -8,19 +8,17 @@
 #include <vector>
 
 #include "agent/keepers.h"
-#include "catalog/inventory.h"
 #include "catalog/risk.h"
 #include "config/config.h"
 #include "repository/setup.h"
 
 namespace agent {
 
-// Nothing if this host has no member, or if some store is known to be apart from it. `members` may
-// be more than the endpoints name.
+// Nothing if some store is known to be apart from it, or the configuration says that there is none.
+// An endpoint's address does not show that: it may lead to another container of this host.
 std::optional<catalog::Risk> MemberDiskRisk(repository::Environment env,
                                             const config::Config& config,
-                                            const config::Cluster& cluster,
-                                            const std::vector<catalog::Member>& members);
+                                            const config::Cluster& cluster);
 
 // The same by the keepers' last verdicts, for a command that has none of their configurations.
 std::optional<catalog::Risk> MemberDiskRiskOf(const std::vector<KeeperState>& keepers);

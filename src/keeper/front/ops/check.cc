@@ -75,7 +75,8 @@ void CheckRetention(const config::Cluster& cluster, CheckResult& checks) {
 
 void CheckMemberDisk(repository::Environment env, const config::Config& config,
                      const config::Cluster& cluster, CheckResult& checks) {
-  if (const auto risk = agent::MemberDiskRisk(env, config, cluster, /*members=*/{}))
+  if (config.signing_key_file.empty()) return;  // a reader's verdict follows the keepers'
+  if (const auto risk = agent::MemberDiskRisk(env, config, cluster))
     checks.Warning("cluster " + cluster.name, "not protected: " + risk->Sentence());
 }
 
