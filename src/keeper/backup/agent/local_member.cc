@@ -1,8 +1,7 @@
 #include "agent/local_member.h"
 
 #include <fcntl.h>
-#include <netdb.h>
-#include <sys/socket.h>
+#include <poll.h>
 
 #include <algorithm>
 #include <chrono>
@@ -11,6 +10,7 @@
 #include "absl/strings/str_replace.h"
 #include "base/urls.h"
 #include "bundle/needs.h"
+#include "net/client_socket.h"
 #include "net/lookup.h"
 #include "net/sockets.h"
 
@@ -18,41 +18,25 @@ namespace agent {
 namespace {
 
 constexpr base::Duration kLookupPatience = std::chrono::seconds(3);
-constexpr timeval kConnectPatience = {.tv_sec = 1};
+constexpr int kConnectPatienceMs = 1000;
 
-// From `ip` to itself. That needs an address of this host, also with IPv4's `ip_nonlocal_bind`.
-bool ConnectsToItself(const std::string& ip, int type, const std::string& port) {
-  const addrinfo hints{.ai_flags = AI_NUMERICHOST | AI_NUMERICSERV, .ai_socktype = type};
-  net::Fd socket;
-  const auto call = [&](auto step, const char* at_port) {
-    addrinfo* address = nullptr;
-    if (::getaddrinfo(ip.c_str(), at_port, &hints, &address) != 0) return false;
-    if (socket.get() < 0) socket = net::Fd(::socket(address->ai_family, type | SOCK_CLOEXEC, 0));
-    const bool done = ::setsockopt(socket.get(), SOL_SOCKET, SO_SNDTIMEO, &kConnectPatience,
-                                   sizeof kConnectPatience) == 0 &&
-                      step(socket.get(), address->ai_addr, address->ai_addrlen) == 0;
-    ::freeaddrinfo(address);
-    return done;
-  };
-  return call(::bind, "0") && call(::connect, port.c_str());
-}
-
-bool IsOwnAddress(const std::string& ip) { return ConnectsToItself(ip, SOCK_DGRAM, "0"); }
-
-std::string HostOf(const std::string& url) {
-  return absl::StrReplaceAll(base::ParseUrl(url).value_or(base::Url()).host, {{"%25", "%"}});
-}
-
-net::Addresses AddressesOf(const std::string& host) {
-  return net::AwaitAddresses(host, kLookupPatience, [] { return false; });
+// A connection from `ip` to itself needs an address of this host.
+bool IsServedAtOwn(const base::Url& url, const std::string& ip) {
+  const auto addresses = net::SocketAddresses(url, std::vector{ip});
+  if (!addresses.ok()) return false;
+  const absl::StatusOr<net::Fd> socket = net::BeginDial(addresses->front(), /*local_ip=*/ip);
+  if (!socket.ok()) return false;
+  pollfd writable = {.fd = socket->get(), .events = POLLOUT};
+  return ::poll(&writable, 1, kConnectPatienceMs) == 1 &&
+         net::FinishDial(socket->get(), addresses->front()).ok();
 }
 
 bool IsServedHere(const std::string& endpoint) {
-  const std::string port = base::ParseUrl(endpoint).value_or(base::Url()).port;
-  return std::ranges::any_of(AddressesOf(HostOf(endpoint)).value_or(std::vector<std::string>()),
-                             [&](const std::string& ip) {
-                               return IsOwnAddress(ip) && ConnectsToItself(ip, SOCK_STREAM, port);
-                             });
+  const base::Url url = base::ParseUrl(endpoint).value_or(base::Url());
+  const net::Addresses ips = net::AwaitAddresses(absl::StrReplaceAll(url.host, {{"%25", "%"}}),
+                                                 kLookupPatience, [] { return false; });
+  return ips.ok() &&
+         std::ranges::any_of(*ips, [&](const std::string& ip) { return IsServedAtOwn(url, ip); });
 }
 
 // etcd and Engram lock their newest WAL segment. This takes no lock, so it cannot keep a member
