@@ -39,6 +39,9 @@ if(MOLD AND CMAKE_CROSSCOMPILING)
 elseif(MOLD)
   add_link_options(-fuse-ld=mold)
 endif()
+# Without this, mold 1.10 can begin the RELRO segment in an unmapped page, and the program does not start. That happens if the code ends
+# in the last bytes of a page and all thread-local variables begin as zero.
+add_link_options(-Wl,-z,separate-code)
 if(CMAKE_SYSTEM_PROCESSOR STREQUAL "aarch64")
   # Bytes and floating point behave as on amd64, where the fuzzers and simulators run.
   add_compile_options(-fsigned-char -ffp-contract=off -Wno-psabi)
