@@ -106,6 +106,17 @@ def test_a_lease_keeps_its_time_to_live_if_the_member_dies_before_the_segment_cl
     assert restored.call("/v3/lease/timetolive", {"ID": str(lease)})["grantedTTL"] == "10"
 
 
+def test_each_of_many_leases_that_are_looked_up_together_has_its_own_time_to_live(new_rig: NewRig) -> None:
+    r = new_rig("etcd")
+    r.keeper.start().stored()
+    r.keeper.stop()
+    leases = {r.client.grant(ttl): ttl for ttl in range(1000, 1200)}
+    revision = max(r.client.put(f"/lock/{lease}", "held", lease) for lease in leases)
+    r.keeper.start().archived(revision)
+    restored = r.on(r.keeper.restore(revision, "restored")[0]).client()
+    assert {lease: int(restored.call("/v3/lease/timetolive", {"ID": str(lease)})["grantedTTL"]) for lease in leases} == leases
+
+
 def test_a_lease_that_ended_while_the_keeper_was_down_does_not_come_back_for_an_hour(new_rig: NewRig) -> None:
     began = time.time()
     r = new_rig("engram")

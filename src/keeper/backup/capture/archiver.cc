@@ -3,8 +3,6 @@
 #include <algorithm>
 #include <deque>
 #include <optional>
-#include <unordered_map>
-#include <unordered_set>
 #include <utility>
 #include <vector>
 
@@ -14,6 +12,7 @@
 #include "base/status.h"
 #include "base/time_text.h"
 #include "capture/assembler.h"
+#include "capture/met_leases.h"
 #include "capture/quorum.h"
 #include "client/methods.h"
 #include "depot/sealed_file.h"
@@ -39,12 +38,10 @@ constexpr base::Duration kSilenceMax = std::chrono::seconds(20);
 // A wall clock that moves by more than this against the steady one was set; what is less is taken
 // for a slow machine or a clock that is steered.
 constexpr base::Duration kStepMin = std::chrono::seconds(1);
-// Of leases that were met; forgotten all at once, which costs a look-up each.
-constexpr size_t kKnownLeasesMax = 1'000'000;
 // Measurements of the lag that wait for their revision; an hour's.
 constexpr size_t kOwedMax = 3600;
-// A longer bound says nothing of the TTL, and would let a dead client's lock last as long.
-constexpr base::Duration kEndedLeaseLifeMax = std::chrono::minutes(1);
+// So long a look-up of leases waits for a pause in the watch, in which it holds up no revision.
+constexpr base::Duration kLeasesWaitMax = std::chrono::milliseconds(100);
 constexpr base::Duration kRowsEvery = std::chrono::minutes(10);
 constexpr int kReadFailuresMax = 3;
 constexpr size_t kSaltBytes = 16;
@@ -78,7 +75,8 @@ class Archiver::Session {
       : s_(state),
         options_(state.options),
         assembler_(state.options.position.revision + 1),
-        keys_(state.options.position.revision) {}
+        keys_(state.options.position.revision),
+        leases_(state.cluster.network(), state.clock) {}
 
   std::optional<ArchiveEnd> Step() {
     const bool stopping = s_.Stopping();
@@ -231,6 +229,7 @@ class Archiver::Session {
       if (std::optional<ArchiveEnd> end = Take(response_); end.has_value()) return end;
     }
     if (s_.Stopping()) return std::nullopt;
+    LookUpLeases(/*watch_pauses=*/result == client::Stream::ReadResult::kTimeout);
     if (std::optional<ArchiveEnd> end = OnTimers(); end.has_value()) return end;
     if (!keys_.all_read() && s_.clock.Monotonic() >= next_page_at_) ReadKeys();
     return std::nullopt;
@@ -241,6 +240,7 @@ class Archiver::Session {
     base::Duration next = progress_asked_ + kProgressEvery;
     if (writer_.has_value()) next = std::min(next, segment_opened_ + interval_);
     if (!keys_.finished()) next = std::min(next, next_page_at_);
+    if (leases_.worth_asking()) next = now;
     return std::max(next - now, base::Duration(std::chrono::milliseconds(1)));
   }
 
@@ -346,13 +346,13 @@ class Archiver::Session {
     const base::Duration seen = last_seen_ = std::max({now.wall, not_yet_seen_, last_seen_});
     const absl::Status taken = assembler_.Take(
         response, not_yet_seen_, seen,
-        [&](std::string_view key, int64_t lease) { MeetKey(key, lease); },
+        [&](std::string_view key, int64_t lease) {
+          leases_.Meet(key, lease, assembler_.next_revision(), not_yet_seen_);
+        },
         [&](WholeRevision& revision) { return TakeRevision(revision); });
     DateNextRevision(now, seen);
     if (other_state_.has_value()) return other_state_;
     if (!taken.ok()) return Gap(std::string(base::Message(taken)));
-    // At once: the member may be gone when the segment closes, and so may a short lease.
-    if (leases_answer_) LookUpLeases();
     return std::nullopt;
   }
 
@@ -399,26 +399,6 @@ class Archiver::Session {
     return absl::OkStatus();
   }
 
-  // The id of a lease that has ended may be granted again, with another TTL. So a lease is known
-  // only while the first key that was seen with it has it.
-  void MeetKey(std::string_view key, int64_t lease) {
-    const size_t hash = std::hash<std::string_view>()(key);
-    if (const auto held = lease_by_key_.find(hash);
-        held != lease_by_key_.end() && held->second != lease) {
-      known_leases_.erase(held->second);
-      lease_by_key_.erase(held);
-    }
-    if (lease == 0 || !known_leases_.insert(lease).second) return;
-    lease_by_key_[hash] = lease;
-    met_leases_.push_back({lease, assembler_.next_revision(), not_yet_seen_});
-    if (lease_by_key_.size() >= kKnownLeasesMax) ForgetLeases();
-  }
-
-  void ForgetLeases() {
-    known_leases_.clear();
-    lease_by_key_.clear();
-  }
-
   // Of the last segment that was closed.
   std::string PreviousSha256() const {
     return closed_.empty() ? options_.position.previous_sha256
@@ -449,36 +429,14 @@ class Archiver::Session {
     interval_ = std::max(options_.segment_every, s_.sink.LongerInterval());
   }
 
-  // Up to the first that the member does not answer for.
-  void LookUpLeases() {
-    for (; !met_leases_.empty(); met_leases_.pop_front()) {
-      etcdserverpb::LeaseTimeToLiveRequest request;
-      request.set_id(met_leases_.front().id);
-      const auto answer = client_->Call(client::kLeaseTimeToLive, request,
-                                        {.timeout = kCallTimeout, .fail_fast = true});
-      leases_answer_ = !IsUnreachable(answer.status());
-      if (!leases_answer_) return;
-      int64_t ttl_seconds = answer.ok() ? answer->grantedttl() : 0;
-      const int64_t revision = ttl_seconds > 0 ? met_leases_.front().revision : 0;
-      // Of a lease that has ended already, it is known how long its keys lasted at most.
-      const base::Duration life = s_.clock.Wall() - met_leases_.front().since;
-      if (answer.ok() && ttl_seconds == 0 && life >= base::Duration(0) &&
-          life < kEndedLeaseLifeMax) {
-        ttl_seconds = std::chrono::floor<std::chrono::seconds>(life).count() + 1;
-      }
-      grants_.push_back({.id = request.id(), .ttl_seconds = ttl_seconds, .revision = revision});
+  // Soon: the member may be gone when the segment closes, and so may a short lease. But after the
+  // revisions that have come, or the archive could take only one new lease for each round trip.
+  void LookUpLeases(bool watch_pauses) {
+    if (leases_.worth_asking()) {
+      if (!watch_pauses && s_.clock.Monotonic() - no_lease_waited_ < kLeasesWaitMax) return;
+      leases_.LookUp(*client_);
     }
-  }
-
-  std::vector<events::LeaseGrant> TakeGrants() {
-    LookUpLeases();
-    if (!met_leases_.empty()) {
-      s_.sink.LeaseUnknown(writer_->next_revision() - 1);
-      ForgetLeases();
-    }
-    for (const MetLease& lease : std::exchange(met_leases_, {}))
-      grants_.push_back({.id = lease.id, .ttl_seconds = 0});
-    return std::exchange(grants_, {});
+    no_lease_waited_ = s_.clock.Monotonic();
   }
 
   // Users and roles are not in the archive, so a restore must know if they had changed. No segment
@@ -519,9 +477,10 @@ class Archiver::Session {
                               options_.timeline.Name(), options_.writer, object.first_revision,
                               object.last_revision, base::CompactUtc(object.last_seen.to));
     const base::Duration complete_at = std::min(object.last_seen.to, not_yet_seen_);
-    const std::vector<events::LeaseGrant> grants = TakeGrants();
+    const MetLeases::Grants grants = leases_.Take(*client_);
+    if (!grants.complete) s_.sink.LeaseUnknown(object.last_revision);
     closed_.push_back({.object = std::move(object),
-                       .plain = writer_->Finish(grants),
+                       .plain = writer_->Finish(grants.all),
                        .complete_at = complete_at});
     writer_.reset();
     if (stalled_.ok()) StoreClosed();
@@ -565,6 +524,8 @@ class Archiver::Session {
   std::optional<ArchiveEnd> end_;
   Assembler assembler_;
   RunState keys_;
+  MetLeases leases_;
+  base::Duration no_lease_waited_{0};  // by the steady clock
   const int64_t began_after_ = options_.position.revision;
   uint64_t run_ = 0;
   base::Duration next_page_at_{0};
@@ -585,16 +546,6 @@ class Archiver::Session {
   base::Duration interval_{0};            // of the open segment
   events::StateDigest state_before_ = 0;  // the open segment
   events::StateDigest newest_state_ = 0;
-  struct MetLease {
-    int64_t id = 0;
-    int64_t revision = 0;
-    base::Duration since{0};  // wall clock: no key of this run had it before; 0: unknown
-  };
-  std::unordered_set<int64_t> known_leases_;
-  std::unordered_map<size_t, int64_t> lease_by_key_;  // by its hash
-  std::deque<MetLease> met_leases_;                   // to be looked up
-  std::vector<events::LeaseGrant> grants_;            // for the open segment
-  bool leases_answer_ = true;
   uint64_t rights_ = 0;
   bool rights_are_stale_ = false;  // revisions came since they were asked for
   bool rights_refused_ = false;

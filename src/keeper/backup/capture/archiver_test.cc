@@ -32,6 +32,8 @@ class SlowWatchTest : public testing::Test, public base::Clock, public Network, 
       mvccpb::KeyValue& kv = *response.add_events()->mutable_kv();
       kv.set_key("key");
       kv.set_mod_revision(++test.sent_);
+      if (test.leased_) kv.set_lease(test.sent_);
+      test.now_ += test.time_per_message_;
       return ReadResult::kMessage;
     }
     absl::Status Finish() override { return absl::OkStatus(); }
@@ -45,6 +47,12 @@ class SlowWatchTest : public testing::Test, public base::Clock, public Network, 
                          const client::CallOptions&) override {
       if (method == client::kMemberList.name || method == client::kAuthStatus.name)
         return absl::OkStatus();
+      if (method == client::kLeaseTimeToLive.name) {
+        ++test.leases_asked_;
+        if (!test.in_round_) test.now_ += test.round_trip_;
+        static_cast<etcdserverpb::LeaseTimeToLiveResponse*>(response)->set_grantedttl(10);
+        return absl::OkStatus();
+      }
       if (method == client::kRange.name &&
           static_cast<const etcdserverpb::RangeRequest&>(request).serializable()) {
         return test.keys_error_;
@@ -75,7 +83,10 @@ class SlowWatchTest : public testing::Test, public base::Clock, public Network, 
     return std::make_unique<Member>(*this);
   }
   void CallAll(size_t count, absl::FunctionRef<void(size_t)> call) override {
+    in_round_ = true;
     for (size_t i = 0; i < count; ++i) call(i);
+    in_round_ = false;
+    now_ += round_trip_;
   }
   void Sleep(base::Duration time) override { now_ += time; }
 
@@ -145,6 +156,11 @@ class SlowWatchTest : public testing::Test, public base::Clock, public Network, 
   int64_t released_ = 1;
   int64_t sent_ = 1;
   int lag_ = 0;
+  bool leased_ = false;  // each revision has a new lease
+  int64_t leases_asked_ = 0;
+  base::Duration round_trip_{0};  // of a look-up of a lease, or of all calls of a CallAll
+  bool in_round_ = false;
+  base::Duration time_per_message_{0};
   absl::Status keys_error_;
   absl::Status quorum_error_;
   std::vector<catalog::Object> segments_;
@@ -183,6 +199,33 @@ TEST_F(SlowWatchTest, AWatchThatKeepsUpIsCoveredWithEverySegment) {
     Archive();
     ASSERT_LE(now_ - covered_at_, std::chrono::milliseconds(2200)) << "step " << i;
   }
+}
+
+TEST_F(SlowWatchTest, ItKeepsUpWithManyNewLeasesInEachRoundTrip) {
+  leased_ = true;
+  round_trip_ = std::chrono::milliseconds(50);
+  time_per_message_ = std::chrono::microseconds(100);
+  for (const base::Duration began = now_; now_ < began + seconds(30);) {
+    released_ = revision_ = 2 + (now_ - began) / std::chrono::milliseconds(2);
+    if (sent_ == released_) now_ += std::chrono::milliseconds(1);
+    ASSERT_FALSE(archiver_->Step().has_value());
+    ASSERT_LE(released_ - sent_, 100);
+  }
+  Archive();
+  EXPECT_GE(leases_asked_, sent_ - 100);
+}
+
+TEST_F(SlowWatchTest, ALeaseIsLookedUpLongBeforeItsSegmentClosesAlsoIfTheWatchNeverPauses) {
+  leased_ = true;
+  released_ = revision_ = 2;
+  Archive();
+  EXPECT_EQ(leases_asked_, 1);
+
+  time_per_message_ = std::chrono::milliseconds(1);
+  released_ = revision_ = 1000;
+  while (sent_ < 150) Archive();
+  EXPECT_GE(leases_asked_, 100);
+  EXPECT_TRUE(segments_.empty());
 }
 
 TEST_F(SlowWatchTest, AMemberThatLagsBehindItsLeaderCoversNothingLater) {

@@ -117,6 +117,8 @@ class Cluster {
   std::vector<KnownState> StatesOfVoters(const HistoryMark& known, uint64_t except,
                                          int64_t revision, base::Duration timeout);
 
+  Network& network() const { return network_; }
+
   // The client that surveys use for an endpoint.
   absl::StatusOr<std::shared_ptr<client::Client>> ClientOf(const std::string& endpoint,
                                                            base::Duration timeout);

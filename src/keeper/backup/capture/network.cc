@@ -13,10 +13,9 @@ class GrpcNetwork final : public Network {
     return client::Client::Open(std::move(options));
   }
   void CallAll(size_t count, absl::FunctionRef<void(size_t)> call) override {
-    std::vector<std::thread> threads;
-    threads.reserve(count);
-    for (size_t i = 0; i < count; ++i) threads.emplace_back([&call, i] { call(i); });
-    for (std::thread& thread : threads) thread.join();
+    std::vector<std::jthread> threads;
+    for (size_t i = 1; i < count; ++i) threads.emplace_back([&call, i] { call(i); });
+    if (count > 0) call(0);
   }
   base::Duration Monotonic() const override { return base::SystemClock().Monotonic(); }
   void Sleep(base::Duration time) override { std::this_thread::sleep_for(time); }
