@@ -17,6 +17,7 @@ from traffic import CREATE, NAMESPACE
 
 CHECKS = ["members", "API servers", "Secrets", "custom resources", "write", "controllers", "nodes", "keepers"]
 KUBELET_CERTIFICATE = "/var/lib/kubelet/pki/kubelet-client-current.pem"
+SIGNING_KEY = "/etc/engram-keeper/signing.key"
 WIDGETS = {"apiVersion": "apiextensions.k8s.io/v1", "kind": "CustomResourceDefinition", "metadata": {"name": "widgets.example.com"},
            "spec": {"group": "example.com", "scope": "Cluster", "names": {"plural": "widgets", "kind": "Widget"},
                     "versions": [{"name": "v1", "served": True, "storage": True, "schema": {"openAPIV3Schema": {"type": "object"}}}]}}
@@ -42,8 +43,7 @@ class Site:
               f"the whole command {time.monotonic() - began:.0f} s")
         assert [check["name"] for check in report["checks"] if check["passed"]] == CHECKS
         assert report["checks"][CHECKS.index("nodes")]["text"].endswith("down before the recovery: dead")
-        if report["new_signers"]:
-            self.keepers.keys = [f"--kit={report['recovery_kit']}"]
+        assert not report["new_signers"], "the kit endorses new keys, and stays valid"
         if keep_only is not None:
             self.traffic.acknowledged[:] = keep_only
         self.traffic.check()
@@ -215,7 +215,7 @@ def all_are_wiped(site):
 def all_hosts_are_new(site):
     lab, old = site.lab, site.lab.nodes
     workers = old[0].sh("kubectl get nodes -o name -l '!node-role.kubernetes.io/control-plane'").split()
-    new = [lab.new_host() for _ in old]
+    new, signing_key = [lab.new_host() for _ in old], old[0].sh(f"cat {SIGNING_KEY}")
     acknowledged = old_writes(site)
     for node in old:
         node.stop()
@@ -223,8 +223,10 @@ def all_hosts_are_new(site):
         node.wipe()
     lab.set_nodes(new)
     flags = [f"--host={gone.name}={host.address}" for gone, host in zip(old, new, strict=True)]
-    report = site.recover("all hosts are new", *flags, keep_only=acknowledged)
-    assert len(report["new_signers"]) == 1
+    site.recover("all hosts are new", *flags, keep_only=acknowledged)
+    (new_key,) = {host.sh(f"cat {SIGNING_KEY}") for host in new}
+    backup = json.loads(new[0].sh("engram-keeper backup -o json"))["name"]
+    assert new_key != signing_key and backup in site.keepers.laptop.sh(f"engram-keeper list {shlex.join(site.keepers.keys)} -o json")
     nodes = new[0].sh("kubectl get nodes -o name").split(), new[0].sh("kubectl get nodes -o name -l node-role.kubernetes.io/control-plane").split()
     names = sorted(f"node/{host.name}" for host in new)
     assert nodes == (sorted(workers + names), names)
