@@ -3,16 +3,17 @@ import json
 import shlex
 import subprocess
 import time
+from pathlib import Path
 
 import disasters
 import manual
 from engram_testing import wait_for
+from harness.lab import images
 from harness.lab.cluster import KUBEADM_ETCD, NEWEST_ETCD, PATIENCE_SECONDS, new_encryption_key
 from harness.lab.keepers import MANIFEST
-from harness.programs import KUBERNETES_VERSION
+from harness.programs import KUBERNETES_VERSION, release_program
 
 FIRST_VERSION = "1.34.0"
-RELEASE_IMAGE = "localhost/engram/etcd:3.7.3-engram.0.1.0"
 PROTECTED_RPO_SECONDS = 11  # of the policy `critical`
 UNDERSTATED_SECONDS = 2  # see "When `status` is wrong or late" in docs/status.md
 CONTROL_PLANE = ("etcd", "kube-apiserver", "kube-controller-manager", "kube-scheduler")
@@ -91,8 +92,13 @@ def move_back_and_forth(life, image=NEWEST_ETCD):
     move_to_engram(life)
 
 
+def image_of_the_last_release():
+    """(Its name, its archive)."""
+    return images.engram_image(Path(release_program("7bbe8a13", "engram")).parent)
+
+
 def upgrade_from_the_last_release(life):
-    move_back_and_forth(life, RELEASE_IMAGE)
+    move_back_and_forth(life, image_of_the_last_release()[0])
 
 
 def renew_certificates(life):

@@ -57,7 +57,7 @@ def move_to_engram(lab, nodes):
 
 
 def move_back(lab, nodes, image):
-    """To an image that the lab has, of etcd or of a release without autopilot."""
+    """To an image that the lab has, of etcd or of an earlier release."""
     _, commands = CHANGE_BACK.split("\n", 1)
     for node in nodes:
         change_member(node, f"IMAGE={image}\n{commands}")

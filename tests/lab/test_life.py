@@ -12,7 +12,6 @@ import life
 import manual
 import pytest
 import rig
-from harness.lab import images
 from harness.programs import KUBERNETES_VERSION, release_program
 from released_keepers import ReleasedKeepers
 from traffic import Traffic
@@ -28,8 +27,7 @@ def test_a_year_in_the_life(new_lab, seed, tmp_path, cleanup):
 
     lab = new_lab(versions=(life.FIRST_VERSION, KUBERNETES_VERSION))
     if life.upgrade_from_the_last_release in events:
-        release = Path(release_program("7bbe8a13", "engram")).parent
-        lab.add_image("release", images.engram_image(release)[1])
+        lab.add_image("release", life.image_of_the_last_release()[1])
     shutil.copy(rig.program("etcd", "etcd"), lab.files)
     # A kubelet starts a changed member only after a request to its own API server, which has no member then, has timed out.
     keepers = manual.start_the_keepers(lab.create("etcd", request_timeout="10s"))
