@@ -4,6 +4,7 @@
 #include <sstream>
 
 #include "base/input_file.h"
+#include "base/mount_path.h"
 #include "base/split.h"
 
 namespace base {
@@ -31,20 +32,6 @@ std::optional<Cgroup> CgroupOf(const std::string& memberships, std::string_view 
     if (id == "0") found = Cgroup{.v2 = true, .path = path};
   }
   return found;
-}
-
-// The mount table writes a blank or a backslash as a backslash and three octal digits.
-std::string UnescapeMountPath(std::string_view text) {
-  std::string path;
-  for (size_t i = 0; i < text.size(); ++i) {
-    if (text[i] != '\\' || i + 3 >= text.size()) {
-      path += text[i];
-      continue;
-    }
-    path += static_cast<char>((text[i + 1] & 7) << 6 | (text[i + 2] & 7) << 3 | (text[i + 3] & 7));
-    i += 3;
-  }
-  return path;
 }
 
 // `below` is empty or starts with a slash.

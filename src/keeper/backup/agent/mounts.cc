@@ -5,17 +5,12 @@
 #include <fstream>
 #include <sstream>
 
-#include "absl/strings/str_replace.h"
+#include "base/mount_path.h"
 
 namespace agent {
 namespace {
 
 constexpr std::string_view kUpperDir = "upperdir=";
-
-std::string Unescaped(std::string_view path) {
-  return absl::StrReplaceAll(std::string(path),
-                             {{"\\040", " "}, {"\\011", "\t"}, {"\\012", "\n"}, {"\\134", "\\"}});
-}
 
 }  // namespace
 
@@ -30,10 +25,10 @@ std::optional<MountEntry> MountHolding(std::string_view table, const std::string
     for (std::string field; fields >> field && field != "-";)
       mount.follows_host = mount.follows_host || field.starts_with("master:");
     if (!(fields >> mount.type >> mount.source)) continue;
-    mount.point = Unescaped(mount.point);
+    mount.point = base::UnescapeMountPath(mount.point);
     for (std::string option; std::getline(fields, option, ',');) {
       if (option.starts_with(kUpperDir))
-        mount.upper_dir = Unescaped(option.substr(kUpperDir.size()));
+        mount.upper_dir = base::UnescapeMountPath(option.substr(kUpperDir.size()));
     }
     // Of two on one point, the later one covers the other.
     if ((mount.point == "/" || (path + "/").starts_with(mount.point + "/")) &&

@@ -15,6 +15,7 @@
 #include <sstream>
 #include <system_error>
 
+#include "base/mount_path.h"
 #include "base/sha256.h"
 #include "base/status.h"
 
@@ -40,12 +41,6 @@ absl::StatusOr<bool> SharesFileSystem(base::Files& files, const std::string& pat
     if (other_device == device) return true;
   }
   return false;
-}
-
-// As fstab and mountinfo write them.
-std::string WithBlanks(std::string path) {
-  for (size_t at = 0; (at = path.find("\\040", at)) != std::string::npos;) path.replace(at, 4, " ");
-  return path;
 }
 
 struct MountOfPath {
@@ -74,7 +69,8 @@ std::optional<MountedFolder> FolderOf(const MountOfPath& mount) {
     uint64_t id = 0;
     std::string parent, device, source, target;
     std::istringstream(line) >> id >> parent >> device >> source >> target;
-    if (id == mount.id) return MountedFolder{WithBlanks(source), WithBlanks(target)};
+    if (id == mount.id)
+      return MountedFolder{base::UnescapeMountPath(source), base::UnescapeMountPath(target)};
   }
   return std::nullopt;
 }
@@ -124,7 +120,7 @@ std::string MountPointInFstab(base::Files& files, const std::string& path) {
   for (std::string line; std::getline(lines, line);) {
     std::string source, point, type, options;
     std::istringstream(line) >> source >> point >> type >> options;
-    point = WithBlanks(point);
+    point = base::UnescapeMountPath(point);
     while (point.ends_with('/')) point.pop_back();
     const bool by_hand = ("," + options + ",").find(",noauto,") != std::string::npos &&
                          options.find("x-systemd.automount") == std::string::npos;
