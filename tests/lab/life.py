@@ -161,8 +161,10 @@ def reboot(life):
 
 
 def replace_a_node(life):
-    life.keepers.add(life.lab.replace(life.any_node()))
+    gone = life.any_node()
+    life.keepers.add(life.lab.replace(gone))
     life.lab.await_healthy()
+    life.keepers.retire(gone)
 
 
 def a_removed_member_starts_empty(life):
@@ -195,6 +197,7 @@ def a_removed_member_starts_empty(life):
     lab.remove_node(first)
     life.keepers.add(lab.join())
     lab.await_healthy()
+    life.keepers.retire(first)
 
 
 def break_the_store(life, options):

@@ -38,6 +38,10 @@ class Keepers:
         """Gives a further node its keeper."""
         node.sh(f"{shlex.join(self.credentials)} {self.join_command}")
 
+    def retire(self, gone):
+        """As docs/keeper/nodes.md says of a node that is gone for good. It is refused until that keeper has been silent for 3 minutes."""
+        self.lab.eventually(self.lab.nodes[0], f"engram-keeper retire --keeper {gone.name} || {{ sleep 5; false; }}", seconds=300)
+
     @staticmethod
     def status(node):
         done = node.run("engram-keeper status -o json")
