@@ -4,7 +4,7 @@
 #include <sstream>
 
 #include "base/input_file.h"
-#include "base/mount_path.h"
+#include "base/mount_table.h"
 #include "base/split.h"
 
 namespace base {
@@ -52,21 +52,16 @@ std::optional<double> CgroupLimit(std::string_view controller, LimitReader limit
   const std::optional<Cgroup> cgroup = CgroupOf(read("/proc/self/cgroup"), controller);
   if (!cgroup.has_value()) return std::nullopt;
 
-  std::istringstream mounts(read("/proc/self/mountinfo"));
-  for (std::string line; std::getline(mounts, line);) {
-    // ID PARENT DEVICE ROOT MOUNT-POINT ... - TYPE SOURCE OPTIONS
-    std::string unused, root, mount_point, type, options;
-    std::istringstream(line) >> unused >> unused >> unused >> root >> mount_point;
-    std::istringstream(line.substr(std::min(line.find(" - "), line.size()))) >> unused >> type >>
-        unused >> options;
-    if (cgroup->v2 ? type != "cgroup2" : type != "cgroup" || !Lists(options, controller)) continue;
+  for (const MountEntry& mount : ParseMountTable(read(kMountTablePath))) {
+    const bool has_controller =
+        mount.type == "cgroup" && std::ranges::count(mount.options, controller) > 0;
+    if (cgroup->v2 ? mount.type != "cgroup2" : !has_controller) continue;
 
     // A container sees only its own part of the hierarchy mounted.
-    root = root == "/" ? "" : UnescapeMountPath(root);
+    const std::string root = mount.root == "/" ? "" : mount.root;
     const std::string path = cgroup->path == "/" ? "" : cgroup->path;
     if (path != root && !path.starts_with(root + "/")) continue;
-    return LowestQuota(UnescapeMountPath(mount_point), path.substr(root.size()), cgroup->v2,
-                       limit_at, read);
+    return LowestQuota(mount.point, path.substr(root.size()), cgroup->v2, limit_at, read);
   }
   return std::nullopt;
 }

@@ -5,6 +5,7 @@
 
 #include <filesystem>
 #include <fstream>
+#include <string_view>
 #include <system_error>
 
 #include "agent/mounts.h"
@@ -35,9 +36,12 @@ void AddDisksBelow(base::Files& files, const std::filesystem::path& device,
 // block device.
 void AddDisksOfMount(base::Files& files, const std::string& path, std::set<std::string>* disks) {
   std::error_code error;
-  const auto mount = MountHolding(MountTable(), std::filesystem::canonical(path, error));
+  const auto mount = MountHolding(base::MountTable(), std::filesystem::canonical(path, error));
   if (error || !mount.has_value()) return;
-  if (!mount->upper_dir.empty()) AddDisksOf(files, mount->upper_dir, disks);
+  constexpr std::string_view kUpperDir = "upperdir=";
+  for (const std::string& option : mount->options) {
+    if (option.starts_with(kUpperDir)) AddDisksOf(files, option.substr(kUpperDir.size()), disks);
+  }
   if (mount->type == "zfs")
     disks->insert("ZFS pool " + mount->source.substr(0, mount->source.find('/')));
   if (mount->type != "btrfs") return;

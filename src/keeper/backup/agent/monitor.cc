@@ -154,7 +154,7 @@ base::Duration Monitor::Step() {
       GatherEvidence(context_.backups, std::move(summary), tracker_.expected(), &opened_);
   call_at_ = clock.Monotonic() + kAskClusterEvery;
   if (context_.env.backends == nullptr)
-    stale_stores_ = stale_mounts_.Look(context_.config, context_.cluster, MountTable());
+    stale_stores_ = stale_mounts_.Look(context_.config, context_.cluster, base::MountTable());
   // The others that it found in the state directory are this daemon's own, of a moment ago.
   evidence.daemon_problems = stale_stores_;
 

@@ -10,12 +10,11 @@
 #include <climits>
 #include <cstdint>
 #include <filesystem>
-#include <fstream>
 #include <optional>
 #include <sstream>
 #include <system_error>
 
-#include "base/mount_path.h"
+#include "base/mount_table.h"
 #include "base/sha256.h"
 #include "base/status.h"
 
@@ -58,21 +57,10 @@ std::optional<MountOfPath> MountOf(const std::string& path) {
   return MountOfPath{info.stx_mnt_id, (info.stx_attributes & STATX_ATTR_MOUNT_ROOT) != 0};
 }
 
-struct MountedFolder {
-  std::string source;  // within its file system
-  std::string target;
-};
-
-std::optional<MountedFolder> FolderOf(const MountOfPath& mount) {
-  std::ifstream mounts("/proc/self/mountinfo");
-  for (std::string line; std::getline(mounts, line);) {
-    uint64_t id = 0;
-    std::string parent, device, source, target;
-    std::istringstream(line) >> id >> parent >> device >> source >> target;
-    if (id == mount.id)
-      return MountedFolder{base::UnescapeMountPath(source), base::UnescapeMountPath(target)};
-  }
-  return std::nullopt;
+std::optional<base::MountEntry> FolderOf(const MountOfPath& mount) {
+  const std::vector<base::MountEntry> table = base::MountTable();
+  const auto found = std::ranges::find(table, mount.id, &base::MountEntry::id);
+  return found == table.end() ? std::nullopt : std::optional(*found);
 }
 
 // Whether another folder of the surrounding file system is mounted there. A unit or a pod binds a
@@ -83,9 +71,9 @@ bool IsBindMount(base::Files& files, const std::string& point) {
       !SharesFileSystem(files, point, {base::DirName(point)}).value_or(false)) {
     return false;
   }
-  const std::optional<MountedFolder> folder = FolderOf(*mount);
-  return folder.has_value() && !folder->source.ends_with(folder->target) &&
-         !folder->target.ends_with(folder->source);
+  const std::optional<base::MountEntry> folder = FolderOf(*mount);
+  return folder.has_value() && !folder->root.ends_with(folder->point) &&
+         !folder->point.ends_with(folder->root);
 }
 
 // How many of the last folders of `path` have those names within their file system too. That is the
@@ -94,12 +82,13 @@ std::optional<int> DepthOnDisk(const std::string& path) {
   std::error_code error;
   const std::filesystem::path real = std::filesystem::canonical(path, error);
   const std::optional<MountOfPath> mount = error ? std::nullopt : MountOf(real);
-  const std::optional<MountedFolder> folder = mount.has_value() ? FolderOf(*mount) : std::nullopt;
+  const std::optional<base::MountEntry> folder =
+      mount.has_value() ? FolderOf(*mount) : std::nullopt;
   if (!folder.has_value()) return std::nullopt;
   std::filesystem::path outer = real;
   int depth = 0;
-  for (; outer != folder->target && outer.has_filename(); outer = outer.parent_path()) ++depth;
-  for (std::filesystem::path inner = folder->source;
+  for (; outer != folder->point && outer.has_filename(); outer = outer.parent_path()) ++depth;
+  for (std::filesystem::path inner = folder->root;
        inner.has_filename() && inner.filename() == outer.filename(); ++depth) {
     inner = inner.parent_path();
     outer = outer.parent_path();
