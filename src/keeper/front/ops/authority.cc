@@ -132,7 +132,7 @@ absl::Status Authority::Keep(const std::vector<vault::Identity>& identities) {
 
 absl::Status Authority::Save(bool again) {
   if (again || record_ != saved_) {
-    const absl::Status written = repository::WriteKitRecord(folders_, key_, &record_);
+    const absl::Status written = repository::WriteKitRecord(folders_, key_, saved_, &record_);
     RETURN_IF_ERROR(WithExit(absl::IsAborted(written) ? kUnsafe : kUnreachable, written));
     saved_ = record_;
   }

@@ -182,14 +182,38 @@ std::vector<vault::VerifyingKey> KitsNamedIn(KitFolders& folders) {
   return kits;
 }
 
-absl::Status WriteKitRecord(KitFolders& folders, const vault::SigningKey& kit, KitRecord* record) {
+std::optional<KitRecord> Rebased(const KitRecord& changed, const KitRecord& read,
+                                 const KitRecord& stored, const std::string& cluster) {
+  const auto decisions = [&](KitRecord record) {
+    record.generation = 0;
+    std::erase_if(record.clusters, [&](const auto& one) { return one.name != cluster; });
+    return record;
+  };
+  const bool only_tells = changed != read && decisions(changed) == decisions(read);
+  if (!only_tells && decisions(stored) != decisions(read)) return std::nullopt;
+  KitRecord result = only_tells ? stored : changed;
+  result.generation = stored.generation;
+  result.clusters = stored.clusters;
+  for (const config::KitCluster& one : changed.clusters) {
+    if (one.stores != read.StoresOf(one.name)) result.SetStoresOf(one.name, one.stores);
+  }
+  return result;
+}
+
+absl::Status WriteKitRecord(KitFolders& folders, const vault::SigningKey& kit,
+                            const KitRecord& read, KitRecord* record) {
   // A record that lands below a later one is read by nobody.
   KitFolders now(folders.backups(), folders.stores());
   ASSIGN_OR_RETURN(const std::optional<KitRecord> stored, ReadKitRecord(now, kit.verifying_key()));
   if (stored.has_value() && stored->generation > record->generation) {
-    return absl::AbortedError(
-        fmt::format("another command has just changed the keys or stores of {}: run this one again",
-                    folders.backups().cluster().name));
+    const std::string& cluster = folders.backups().cluster().name;
+    std::optional<KitRecord> rebased = Rebased(*record, read, *stored, cluster);
+    if (!rebased.has_value()) {
+      return absl::AbortedError(fmt::format(
+          "another command has just changed the keys or stores of {}: run this one again",
+          cluster));
+    }
+    *record = *std::move(rebased);
   }
   *record = JoinedRecord(*record, stored.value_or(KitRecord()));
   ++record->generation;

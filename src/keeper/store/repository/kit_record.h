@@ -64,8 +64,15 @@ absl::StatusOr<std::optional<KitRecord>> ReadKitRecord(KitFolders& folders,
 // The keys that claim to be a kit of this cluster. Nothing vouches for them.
 std::vector<vault::VerifyingKey> KitsNamedIn(KitFolders& folders);
 
-// Writes the generation after that of `record`. Aborted if the stores have one already. Of two that
-// are written at the same instant, all endorsements and revocations count.
-absl::Status WriteKitRecord(KitFolders& folders, const vault::SigningKey& kit, KitRecord* record);
+// Pure. `changed` as if it had been made from `stored` and not from `read`. Nothing if those two
+// commands conflict. They do not if one has only told `cluster` where other clusters are.
+std::optional<KitRecord> Rebased(const KitRecord& changed, const KitRecord& read,
+                                 const KitRecord& stored, const std::string& cluster);
+
+// Writes `record`, which was made from `read`, as the next generation. Aborted if a later one
+// conflicts with it. Of two that are written at the same instant, all endorsements and revocations
+// count.
+absl::Status WriteKitRecord(KitFolders& folders, const vault::SigningKey& kit,
+                            const KitRecord& read, KitRecord* record);
 
 }  // namespace repository
