@@ -1,4 +1,5 @@
 """What happens to a control plane in a year, each handled as the manual says, and what must hold afterwards."""
+import functools
 import json
 import shlex
 import subprocess
@@ -92,6 +93,7 @@ def move_back_and_forth(life, image=NEWEST_ETCD):
     move_to_engram(life)
 
 
+@functools.cache
 def image_of_the_last_release():
     """(Its name, its archive)."""
     return images.engram_image(Path(release_program("7bbe8a13", "engram")).parent)
