@@ -51,7 +51,7 @@ spec:
         - {name: state, mountPath: /var/lib/engram-keeper}
         - {name: backup, mountPath: /backup/etcd, mountPropagation: HostToContainer}
         - {name: kubernetes, mountPath: /etc/kubernetes, readOnly: true}
-        - {name: member, mountPath: /var/lib/etcd, readOnly: true}
+        - {name: member, mountPath: /var/lib/etcd, readOnly: true, mountPropagation: HostToContainer}
         - {name: kms, mountPath: /var/run/kmsplugin, readOnly: true}
         - {name: scratch, mountPath: /tmp}
   volumes:

@@ -84,12 +84,8 @@ def test_a_folder_that_hides_the_data_directory_does_not_stand_for_it(r):
                        chmod 0 host; {without_rights}; status""") == [MAY_BE, IS]
 
 
-def test_a_pod_that_cannot_see_the_members_data_knows_only_what_the_host_has_found(r):
-    elsewhere, store = "mount -t tmpfs none host/data; mkdir host/data/member", r.keeper.store()
-    assert said(r, f"""pod; status; pod
-                       {elsewhere}; status; pod
-                       cp -a {store} host/data/store; mount --bind host/data/store {store}; pod; umount {store}; pod
-                       sed -i s,host/data,host/other, {r.keeper.config}; pod""") == [MAY_BE, IS, IS, APART, APART, MAY_BE, APART, MAY_BE]
+def test_a_pod_that_cannot_see_the_members_data_does_not_trust_what_the_host_found_before_a_move(r):
+    assert said(r, "mount -t tmpfs none host/data; mkdir host/data/member; status; umount host/data; pod; status") == [APART, MAY_BE, IS]
 
 
 @pytest.mark.parametrize("mount", ["truncate -s 64M image; mkfs.ext4 -q image; mount -o loop image $store",

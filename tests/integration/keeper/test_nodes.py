@@ -106,6 +106,15 @@ def test_one_command_a_node_gives_three_keepers_and_one_recovery_identity(r: Rig
     assert_restores(r, first, "--store", first.disk, "--store", nodes[2].disk, "--identity", safe, "--trusted-signer", signer)
 
 
+def test_the_pod_mounts_the_data_directory_that_the_members_manifest_names(r: Rig) -> None:
+    node = Node(r, "node")
+    (node.kubernetes / "manifests/etcd.yaml").write_text(json.dumps({"kind": "Pod", "spec": {
+        "containers": [{"command": ["etcd", "--data-dir=/inside"], "volumeMounts": [{"name": "data", "mountPath": "/inside"}]}],
+        "volumes": [{"name": "data", "hostPath": {"path": "/data/etcd"}}]}}))
+    node.init("--store", node.disk, "--static-pod")
+    assert f'mountPath: "{node.root}/data/etcd", readOnly: true' in node.pod.read_text()
+
+
 def test_a_token_opens_only_on_the_nodes_of_its_cluster(r: Rig) -> None:
     first, second, stranger = Node(r, "first"), Node(r, "second"), Node(r, "stranger", "s" * 200)
     command = first.init("--store", r.folder / "shared", "-o", "json").json["join_command"]

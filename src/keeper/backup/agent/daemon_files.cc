@@ -14,7 +14,6 @@ namespace {
 constexpr std::string_view kProblemsFile = "problems.json";
 constexpr std::string_view kDrillFile = "drill.json";
 constexpr std::string_view kTestedFile = "tested.json";
-constexpr std::string_view kMemberDiskFile = "member-disk.json";
 constexpr std::string_view kVerifyFile = "verify.json";
 constexpr std::string_view kVerifiedByHandFile = "verified.json";
 constexpr std::string_view kRollUpsFile = "roll-ups.json";
@@ -122,29 +121,6 @@ absl::Status BeginLastTested(repository::Environment env, const std::string& sta
     return absl::OkStatus();
   const bool upgraded = base::Exists(env.files, StatePath(state_dir, cluster));
   return SaveLastTested(env, state_dir, cluster, upgraded ? env.clock.Wall() : catalog::Time(0));
-}
-
-absl::Status SaveStorePlaces(repository::Environment env, const std::string& state_dir,
-                             const std::string& cluster, const StorePlaces& places) {
-  const std::string path = BesideState(state_dir, cluster, kMemberDiskFile);
-  RETURN_IF_ERROR(base::MakeDirectoriesDurably(env.files, base::DirName(path), 0700));
-  return SaveJsonFile(env, path,
-                      {{"data_dir", places.data_dir},
-                       {"seen_from", places.seen_from},
-                       {"of_member", places.of_member},
-                       {"folders", places.on_member_disk},
-                       {"apart", places.apart}});
-}
-
-StorePlaces LoadStorePlaces(repository::Environment env, const std::string& state_dir,
-                            const std::string& cluster) {
-  const nlohmann::json saved = LoadJsonFile(env, BesideState(state_dir, cluster, kMemberDiskFile));
-  const nlohmann::json data_dir = saved.value("data_dir", nlohmann::json());
-  return {.data_dir = data_dir.is_string() ? data_dir.get<std::string>() : "",
-          .seen_from = TextsIn(saved, "seen_from"),
-          .of_member = TextsIn(saved, "of_member"),
-          .on_member_disk = TextsIn(saved, "folders"),
-          .apart = TextsIn(saved, "apart")};
 }
 
 absl::Status SaveVerifyRecord(repository::Environment env, const std::string& state_dir,

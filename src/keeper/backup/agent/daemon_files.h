@@ -44,20 +44,6 @@ catalog::Time LoadLastTested(repository::Environment env, const std::string& sta
 absl::Status BeginLastTested(repository::Environment env, const std::string& state_dir,
                              const std::string& cluster);
 
-// The stores' directories that were compared with the member's disk; see member_disk.h.
-struct StorePlaces {
-  std::string data_dir;
-  std::set<std::string> seen_from;  // the disks of the root file system; see disks.h
-  std::set<std::string> of_member;  // the disks of `data_dir`
-  std::set<std::string> on_member_disk;
-  std::set<std::string> apart;
-  friend bool operator==(const StorePlaces&, const StorePlaces&) = default;
-};
-absl::Status SaveStorePlaces(repository::Environment env, const std::string& state_dir,
-                             const std::string& cluster, const StorePlaces& places);
-StorePlaces LoadStorePlaces(repository::Environment env, const std::string& state_dir,
-                            const std::string& cluster);
-
 // How far the daemon has read back one store.
 struct VerifyPass {
   // When the last complete pass ended; before that, when the schedule began.

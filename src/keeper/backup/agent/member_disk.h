@@ -1,7 +1,4 @@
 // Whether the backups would be lost with the disk of the member on this host. Blocking; any thread.
-//
-// A keeper in a pod may not see that member's data directory, so each command on the host that can,
-// such as `init` and `status`, leaves what it found in the state directory.
 #pragma once
 
 #include <optional>

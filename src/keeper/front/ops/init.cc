@@ -8,6 +8,7 @@
 #include <filesystem>
 #include <nlohmann/json.hpp>
 
+#include "agent/local_member.h"
 #include "base/status.h"
 #include "config/deployment.h"
 #include "config/load.h"
@@ -255,9 +256,11 @@ absl::Status WriteDaemonFile(repository::Environment env, const InitRequest& req
     return WriteNewFile(env, result->daemon_path, text);
   }
   result->image = request.image.empty() ? KeeperImageFor(first.plane->etcd_image) : request.image;
+  config::ControlPlane plane = *first.plane;
+  plane.member_data_dir = agent::DataDirOfMember(config.clusters.front());
   return WriteNewFile(env, result->daemon_path,
-                      config::StaticPodText(config, result->config_path, result->image,
-                                            *first.plane, HostCaBundle(first.root)));
+                      config::StaticPodText(config, result->config_path, result->image, plane,
+                                            HostCaBundle(first.root)));
 }
 
 }  // namespace

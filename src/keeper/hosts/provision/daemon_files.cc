@@ -59,14 +59,16 @@ void AddMissingMounts(const json& model, json* container, json* spec) {
   (*spec)["volumes"] = std::move(volumes);
 }
 
-absl::StatusOr<std::string> FittedPod(const std::string& text, const std::string& config_path,
+absl::StatusOr<std::string> FittedPod(const std::string& text, const engine::Setup& setup,
                                       const config::Config& config, const std::string& image) {
   ASSIGN_OR_RETURN(const json before, engine::ParseDocument(text));
   ASSIGN_OR_RETURN(const size_t index, KeeperContainer(before));
   const config::ControlPlane plane{.folder = "/etc/kubernetes",
-                                   .kubelet_folder = base::DirName(engine::kKubeletConfig)};
-  ASSIGN_OR_RETURN(const json model, engine::ParseDocument(config::StaticPodText(
-                                         config, config_path, image, plane, /*ca_bundle=*/"")));
+                                   .kubelet_folder = base::DirName(engine::kKubeletConfig),
+                                   .member_data_dir = setup.member.data_dir};
+  ASSIGN_OR_RETURN(const json model,
+                   engine::ParseDocument(config::StaticPodText(config, setup.keeper_config, image,
+                                                               plane, /*ca_bundle=*/"")));
   json pod = before;
   json& container = pod["spec"]["containers"][index];
   if (!image.empty()) container["image"] = image;
@@ -112,9 +114,9 @@ absl::StatusOr<std::vector<engine::Put>> DaemonFiles(const engine::Node& node,
   const bool is_pod = node.setup.keeper == engine::Service::kStaticPod;
   const std::string path = is_pod ? PodPath(node) : engine::kKeeperDropIn;
   const std::string text = engine::ContentOf(node.host.files, path);
-  const std::string& config_path = node.setup.keeper_config;
-  absl::StatusOr<std::string> fitted = is_pod ? FittedPod(text, config_path, config, image)
-                                              : FittedDropIn(text, config_path, config);
+  absl::StatusOr<std::string> fitted = is_pod
+                                           ? FittedPod(text, node.setup, config, image)
+                                           : FittedDropIn(text, node.setup.keeper_config, config);
   if (!fitted.ok()) return base::Annotate(fitted.status(), node.name + ": " + path);
   if (*fitted == text) return puts;
   const auto old = node.host.files.find(path);

@@ -65,6 +65,32 @@ TEST(DaemonFilesTest, AnEarlierPodGetsTheFolderOfEachFileAndKeepsItsEdits) {
   EXPECT_TRUE(Changed(node, *puts).empty());
 }
 
+TEST(DaemonFilesTest, APodSeesTheMembersDataOnlyIfAStoreMayBeOnItsDisk) {
+  const engine::Node node{.host = {.files = {{kManifest, {.content = kEarlierPod}}}},
+                          .setup = {.member = {.data_dir = "/data/etcd"},
+                                    .keeper = engine::Service::kStaticPod,
+                                    .keeper_manifest = kManifest}};
+  config::Config config = ConfigWithKubeletFile();
+  config.clusters.front().stores = {"only"};
+  const auto data_mounts = [&] {
+    const auto pod = engine::ParseDocument(DaemonFiles(node, config, "")->front().file.content);
+    std::vector<std::string> found;
+    for (const nlohmann::json& mount : pod->at("spec")["containers"][0]["volumeMounts"]) {
+      const std::string path = mount["mountPath"];
+      if (path.starts_with("/data") && mount["readOnly"] == true) found.push_back(path);
+    }
+    return found;
+  };
+  config.stores = {{.name = "only"}};
+  EXPECT_THAT(data_mounts(), ::testing::IsEmpty());
+  config.stores.front().path = "/mnt/new";
+  EXPECT_THAT(data_mounts(), ::testing::ElementsAre("/data/etcd"));
+  config.clusters.front().member_data_dir = "/data/moved";
+  EXPECT_THAT(data_mounts(), ::testing::ElementsAre("/data/moved"));
+  config.clusters.front().member_data_dir = config::kNoMember;
+  EXPECT_THAT(data_mounts(), ::testing::IsEmpty());
+}
+
 TEST(DaemonFilesTest, AUnitMayWriteToANewFolderStore) {
   engine::Node node{.setup = {.keeper = engine::Service::kUnit}};
   config::Config config = ConfigWithKubeletFile();

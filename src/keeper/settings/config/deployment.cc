@@ -118,6 +118,19 @@ std::vector<PodVolume> PodVolumes(const Config& config, const std::string& path,
     if (alone && folder != "/" && std::ranges::none_of(volumes, is_second))
       volumes.push_back({{.host = folder, .container = second}, false, "Directory", true});
   }
+  // Only a look at the member's data shows that it has not moved to a store's disk.
+  for (const Cluster& cluster : config.clusters) {
+    const std::string& data =
+        cluster.member_data_dir.empty() ? plane.member_data_dir : cluster.member_data_dir;
+    const auto holds = [&](const PodVolume& one) { return IsInside(data, one.mount.container); };
+    const auto is_folder = [&](const Store& store) {
+      return !store.path.empty() && std::ranges::count(cluster.stores, store.name) > 0;
+    };
+    if (data.starts_with('/') && std::ranges::any_of(config.stores, is_folder) &&
+        std::ranges::none_of(volumes, holds)) {
+      volumes.push_back({same(data), false, "DirectoryOrCreate", true});
+    }
+  }
   // Without a type: a plugin that has not started yet must not keep backups from starting.
   for (const Mount& socket : plane.kms_mounts) volumes.push_back({socket, false, ""});
   return volumes;

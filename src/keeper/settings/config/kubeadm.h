@@ -38,6 +38,8 @@ struct ControlPlane {
   std::string kubelet_folder;     // ROOT/var/lib/kubelet
   std::vector<Mount> kms_mounts;  // those of `mounts` that hold the sockets of KMS plugins
   std::string etcd_image;         // of this host's member; may be empty
+
+  std::string member_data_dir;  // set by the caller that knows it
 };
 
 // From the static pod of kube-apiserver: `paths` are all that its flags name, but for its logs.
