@@ -95,6 +95,15 @@ def test_a_file_system_that_lies_on_the_members_disk_is_no_protection(r, mount):
     assert said(r, f"store={r.keeper.store()}; cp -a $store copy; {mount}; cp -a copy/. $store; status") == [IS]
 
 
+@pytest.mark.parametrize("on_loop", ["$store", "$data"])
+def test_a_loop_device_whose_file_a_pod_cannot_see_may_lie_on_the_other_disk(r, on_loop):
+    rig.tool("mkfs.ext4")
+    r.keeper.configure(member_data_dir=r.folder / "data")
+    assert said(r, f"""store={r.keeper.store()}; data=$PWD/data; mkdir -p data/member; cp -a {on_loop} copy
+                       truncate -s 64M host/image; mkfs.ext4 -q host/image; mount -o loop host/image {on_loop}; cp -a copy/. {on_loop}
+                       status; pod""") == [IS, MAY_BE]
+
+
 @pytest.mark.parametrize("is_apart", [False, True])
 def test_a_command_without_the_configuration_asks_the_keepers(r, is_apart):
     r.keeper.configure(member_data_dir="none" if is_apart else r.member.data_dir)

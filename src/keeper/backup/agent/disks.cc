@@ -13,17 +13,16 @@
 namespace agent {
 namespace {
 
-void AddDisksOf(base::Files& files, const std::string& path, std::set<std::string>* disks);
+void AddDisksOf(base::Files& files, const std::string& path, Disks* disks);
 
 // Through partitions, loop devices, and the devices that LVM, RAID and dm-crypt are made of.
-void AddDisksBelow(base::Files& files, const std::filesystem::path& device,
-                   std::set<std::string>* disks) {
+void AddDisksBelow(base::Files& files, const std::filesystem::path& device, Disks* disks) {
   std::error_code error;
   const std::filesystem::path real = std::filesystem::canonical(device, error);
   if (error) return;
   if (std::filesystem::exists(real / "partition", error))
     return AddDisksBelow(files, real.parent_path(), disks);
-  disks->insert(real.filename());
+  disks->names.insert(real.filename());
   if (std::string image; std::getline(std::ifstream(real / "loop/backing_file"), image))
     AddDisksOf(files, image, disks);
   for (std::filesystem::directory_iterator part(real / "slaves", error), end; part != end;
@@ -34,7 +33,7 @@ void AddDisksBelow(base::Files& files, const std::filesystem::path& device,
 
 // An overlay, a btrfs subvolume and a ZFS dataset each have a device number of their own, and no
 // block device.
-void AddDisksOfMount(base::Files& files, const std::string& path, std::set<std::string>* disks) {
+void AddDisksOfMount(base::Files& files, const std::string& path, Disks* disks) {
   std::error_code error;
   const auto mount = MountHolding(base::MountTable(), std::filesystem::canonical(path, error));
   if (error || !mount.has_value()) return;
@@ -43,26 +42,29 @@ void AddDisksOfMount(base::Files& files, const std::string& path, std::set<std::
     if (option.starts_with(kUpperDir)) AddDisksOf(files, option.substr(kUpperDir.size()), disks);
   }
   if (mount->type == "zfs")
-    disks->insert("ZFS pool " + mount->source.substr(0, mount->source.find('/')));
+    disks->names.insert("ZFS pool " + mount->source.substr(0, mount->source.find('/')));
   if (mount->type != "btrfs") return;
-  disks->insert("btrfs " + mount->device);
+  disks->names.insert("btrfs " + mount->device);
   const std::filesystem::path device = std::filesystem::weakly_canonical(mount->source, error);
   if (!error) AddDisksBelow(files, "/sys/class/block" / device.filename(), disks);
 }
 
-void AddDisksOf(base::Files& files, const std::string& path, std::set<std::string>* disks) {
+void AddDisksOf(base::Files& files, const std::string& path, Disks* disks) {
   const auto info = files.Stat(path);
-  if (!info.ok()) return;
+  if (!info.ok()) {
+    disks->complete = false;
+    return;
+  }
   const std::string number = fmt::format("{}:{}", major(info->device), minor(info->device));
-  if (!disks->insert(number).second) return;
+  if (!disks->names.insert(number).second) return;
   AddDisksBelow(files, "/sys/dev/block/" + number, disks);
   if (major(info->device) == 0) AddDisksOfMount(files, path, disks);
 }
 
 }  // namespace
 
-std::set<std::string> DisksOf(base::Files& files, const std::string& path) {
-  std::set<std::string> disks;
+Disks DisksOf(base::Files& files, const std::string& path) {
+  Disks disks;
   AddDisksOf(files, path, &disks);
   return disks;
 }

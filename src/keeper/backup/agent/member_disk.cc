@@ -9,14 +9,25 @@
 #include "agent/disks.h"
 #include "agent/local_member.h"
 #include "repository/store_setup.h"
+#include "stores/mount_point.h"
 
 namespace agent {
 namespace {
 
 // Empty unless `data_dir` holds a member's data, or only its owner may look inside.
-std::set<std::string> DisksOfMember(base::Files& files, const std::string& data_dir) {
+Disks DisksOfMember(base::Files& files, const std::string& data_dir) {
   const std::string member = base::JoinPath(data_dir, "member");
   return DisksOf(files, absl::IsPermissionDenied(files.Stat(member).status()) ? data_dir : member);
+}
+
+enum class Overlap { kNone, kUnknown, kShared };
+
+Overlap OverlapOf(base::Files& files, const std::string& store, const Disks& of_member) {
+  const Disks disks = DisksOf(files, store);
+  const auto is_members = [&](const std::string& disk) { return of_member.names.contains(disk); };
+  if (std::ranges::any_of(disks.names, is_members)) return Overlap::kShared;
+  return disks.complete && (of_member.complete || stores::IsOnShare(store)) ? Overlap::kNone
+                                                                            : Overlap::kUnknown;
 }
 
 }  // namespace
@@ -40,16 +51,22 @@ std::optional<catalog::Risk> MemberDiskRisk(repository::Environment env,
     };
     if (std::ranges::any_of(cluster.stores, is_down)) return std::nullopt;
 
-    const std::set<std::string> of_member = DisksOfMember(env.files, data_dir);
-    if (!of_member.empty() && !IsLeftOver(env.files, cluster, data_dir)) {
-      const auto is_apart = [&](const std::string& folder) {
-        return std::ranges::none_of(DisksOf(env.files, folder),
-                                    [&](const auto& disk) { return of_member.contains(disk); });
-      };
-      if (std::ranges::any_of(folders, is_apart)) return std::nullopt;
-      return catalog::Risk{catalog::RiskKind::kStoresOnMemberDisk,
-                           "every store is on the member's disk, and would be lost with it",
-                           "add a store on another disk or in a bucket, and run",
+    const Disks of_member = DisksOfMember(env.files, data_dir);
+    if (!of_member.names.empty() && !IsLeftOver(env.files, cluster, data_dir)) {
+      Overlap least = Overlap::kShared;
+      for (const std::string& folder : folders)
+        least = std::min(least, OverlapOf(env.files, folder, of_member));
+      if (least == Overlap::kNone) return std::nullopt;
+      if (least == Overlap::kShared) {
+        return catalog::Risk{catalog::RiskKind::kStoresOnMemberDisk,
+                             "every store is on the member's disk, and would be lost with it",
+                             "add a store on another disk or in a bucket, and run",
+                             {catalog::Remedy::kCopy}};
+      }
+      return catalog::Risk{catalog::RiskKind::kMemberDiskUnknown,
+                           "every store may be on the member's disk, since the keeper does not see "
+                           "which disk holds a loop device or an overlay",
+                           "add a store on a share or in a bucket, and run",
                            {catalog::Remedy::kCopy}};
     }
   }
