@@ -6,6 +6,7 @@
 #include <grpcpp/generic/generic_stub.h>
 
 #include <algorithm>
+#include <atomic>
 #include <limits>
 #include <mutex>
 #include <thread>
@@ -83,11 +84,12 @@ class GrpcClient final : public Client {
     const Deadline deadline = DeadlineAfter(options.timeout);
     absl::Status last;
     for (int attempt = 0; attempt < kAttemptsMax; ++attempt) {
+      const uint64_t renewals = renewals_;
       const Attempt outcome = CallVoter(method, request, response, deadline, options, attempt);
       last = outcome.status;
       if (last.ok() || last.code() == absl::StatusCode::kDeadlineExceeded) return last;
       if (AsksForNewToken(last) && !options_.user.empty() && attempt + 1 < kAttemptsMax) {
-        RETURN_IF_ERROR(Authenticate(Remaining(deadline)));
+        RETURN_IF_ERROR(RenewToken(renewals, deadline));
         continue;
       }
       // A certificate is the identity, and a user or role changed meanwhile: nothing was applied.
@@ -128,6 +130,17 @@ class GrpcClient final : public Client {
     absl::Status status;
     const Connection* connection = nullptr;
   };
+
+  // Calls that were refused together share one login, since each costs the server a password hash.
+  absl::Status RenewToken(uint64_t renewals_before_call, Deadline deadline) {
+    const std::unique_lock lock(renewal_mutex_, deadline);
+    if (!lock) return absl::DeadlineExceededError("context deadline exceeded");
+    if (renewals_ == renewals_before_call) {
+      last_renewal_ = Authenticate(Remaining(deadline));
+      ++renewals_;
+    }
+    return last_renewal_;
+  }
 
   // A stream cannot be repeated as a call is, and a restart or its age may have ended the token.
   // Nobody can cancel this, so it does not wait long. Unavailable: worth another try.
@@ -236,6 +249,9 @@ class GrpcClient final : public Client {
 
   const Options options_;
   const std::unique_ptr<Connections> connections_;
+  std::timed_mutex renewal_mutex_;
+  std::atomic<uint64_t> renewals_ = 0;  // that have ended
+  absl::Status last_renewal_;           // guarded by renewal_mutex_
   std::mutex token_mutex_;
   std::string token_;  // guarded by token_mutex_
 };

@@ -2,6 +2,7 @@
 
 #include <atomic>
 #include <thread>
+#include <vector>
 
 #include "base/testing.h"
 #include "client/fake_server.h"
@@ -103,22 +104,27 @@ TEST(Client, WaitsForAnUnreachableServerUntilTheDeadline) {
               StatusIs(absl::StatusCode::kDeadlineExceeded, "context deadline exceeded"));
 }
 
-TEST(Client, RenewsItsToken) {
+TEST(Client, RenewsItsTokenOnceForAllCalls) {
   FakeServer server;
   std::atomic<int> logins{0};
   server.Handle(kAuthenticate.name, [&logins](const auto&, const auto&) {
+    std::this_thread::sleep_for(std::chrono::milliseconds(50));  // as a password hash does
     pb::AuthenticateResponse response;
     response.set_token("token-" + std::to_string(++logins));
     return Answers(response);
   });
   server.Handle(kPut.name, [](const auto&, const FakeServer::Metadata& metadata) {
     const auto token = metadata.find("token");
-    if (token == metadata.end() || token->second != "token-2") {
+    if (token == metadata.end() || token->second == "token-1") {
       return Fails(grpc::StatusCode::UNAUTHENTICATED, "etcdserver: invalid auth token");
     }
     return Answers(pb::PutResponse());
   });
-  EXPECT_OK(Open({server.endpoint()}, "root")->Call(kPut, pb::PutRequest(), kTenSeconds));
+  const auto client = Open({server.endpoint()}, "root");
+  std::vector<std::jthread> callers(16);
+  for (std::jthread& caller : callers)
+    caller = std::jthread([&] { EXPECT_OK(client->Call(kPut, pb::PutRequest(), kTenSeconds)); });
+  callers.clear();
   EXPECT_EQ(logins, 2);
 }
 
