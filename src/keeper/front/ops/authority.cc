@@ -150,24 +150,26 @@ absl::Status CheckCanSign(const config::Kit& kit, const std::string& path) {
                                    path, text::ShellQuote(path)));
 }
 
-bool AnnounceCluster(const Context& context, const config::Kit& kit,
-                     const config::KitCluster& cluster) {
+Announcement AnnounceCluster(const Context& context, const config::Kit& kit,
+                             const config::KitCluster& cluster) {
+  Announcement result;
   const auto tell = [&](const config::Cluster& other) -> absl::Status {
     ASSIGN_OR_RETURN(Authority authority,
                      Authority::Begin(ContextFor(context, context.config, other), kit));
     if (authority.is_new()) return absl::NotFoundError("they have no record of the kit");
     authority.record().SetStoresOf(cluster.name, cluster.stores);
-    return authority.Save();
+    RETURN_IF_ERROR(authority.Save());
+    result.kit_in_use.Update(authority.CheckNotReplaced());
+    return absl::OkStatus();
   };
-  bool all = true;
   for (const config::Cluster& other : context.config.clusters) {
     const absl::Status told = other.name == cluster.name ? absl::OkStatus() : tell(other);
     if (told.ok()) continue;
-    all = false;
+    result.reached_all = false;
     context.messages.Warn(fmt::format("the stores of `{}` do not tell where `{}` is: {}",
                                       other.name, cluster.name, base::Message(told)));
   }
-  return all;
+  return result;
 }
 
 Context ContextFor(const Context& context, const config::Config& config,

@@ -54,10 +54,13 @@ class Authority {
 // kKey, with the command that helps, unless the kit can sign.
 absl::Status CheckCanSign(const config::Kit& kit, const std::string& path);
 
-// Tells the records of the other clusters of `context.config` where `cluster` is. False, with a
-// warning, if one could not be told.
-bool AnnounceCluster(const Context& context, const config::Kit& kit,
-                     const config::KitCluster& cluster);
+struct Announcement {
+  bool reached_all = true;  // else there was a warning
+  absl::Status kit_in_use;  // kKey if one of those records says that the kit was replaced
+};
+// Tells the records of the other clusters of `context.config` where `cluster` is.
+Announcement AnnounceCluster(const Context& context, const config::Kit& kit,
+                             const config::KitCluster& cluster);
 
 // `context` for another cluster, or another configuration.
 Context ContextFor(const Context& context, const config::Config& config,

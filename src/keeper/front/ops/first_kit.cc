@@ -267,8 +267,7 @@ absl::Status EnrolFirstKeeper(repository::Environment env, const config::Config&
       .path = kit_path,
       .bucket_options = WithAccess({.location = "s3://"}, request.stores.back().options).options};
   ASSIGN_OR_RETURN(const config::Config of_kit, ConfigOfKitAsItIs(env, others));
-  AnnounceCluster({env, of_kit, of_kit.clusters.front(), messages}, kit, entry);
-  return absl::OkStatus();
+  return AnnounceCluster({env, of_kit, of_kit.clusters.front(), messages}, kit, entry).kit_in_use;
 }
 
 }  // namespace ops

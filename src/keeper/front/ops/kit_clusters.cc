@@ -193,10 +193,12 @@ absl::StatusOr<OpenedKit> AddClusterToKit(repository::Environment env, const std
     RETURN_IF_ERROR(authority.Keep({identity}));
   }
   RETURN_IF_ERROR(authority.Save());
-  const bool is_found = AnnounceCluster(context, kit, entry);
+  const Announcement told = AnnounceCluster(context, kit, entry);
+  RETURN_IF_ERROR(told.kit_in_use);
 
   opened.must_be_saved = addition.is_new_kit;
-  if (addition.is_new_kit || (is_found && known.size() == known_before)) return std::move(opened);
+  if (addition.is_new_kit || (told.reached_all && known.size() == known_before))
+    return std::move(opened);
   for (const config::KitCluster& one : record.clusters)
     ClusterOfKit(one.name, &kit).stores = one.stores;
   const auto copy = WriteKit(env, FolderOfKit(opened.path), kit);

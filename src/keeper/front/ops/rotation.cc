@@ -302,11 +302,13 @@ class Rotation {
   }
 
   // The new kit has no record in the store that such a cluster has left, and so cannot follow.
+  // Nor does it know a cluster that was added to the old kit since.
   config::Kit WithMovesOfLeftOut(const KitInFolder& earlier) {
     config::Kit kit = earlier.kit;
     for (const auto& [name, former] : former_) {
       const config::KitCluster* const listed = kit.FindCluster(name);
-      if (listed == nullptr || listed->stores == former.stores || RecordOf(earlier, name)) continue;
+      if ((listed != nullptr && listed->stores == former.stores) || RecordOf(earlier, name))
+        continue;
       ClusterOfKit(name, &kit).stores = former.stores;
       moved_.insert(name);
     }
@@ -499,6 +501,7 @@ class Rotation {
 
   // So that nobody sets up a keeper with it by mistake. It does not stop a thief.
   absl::Status RetireOldKit() const {
+    std::set<std::string> added;
     for (const auto& [name, keepers] : keepers_) {
       if (left_out_.contains(name)) continue;
       ASSIGN_OR_RETURN(
@@ -506,6 +509,15 @@ class Rotation {
           Authority::Begin(ContextFor(context_, config_, *config_.FindCluster(name)), old_));
       authority.record().kit_replaced = true;
       RETURN_IF_ERROR(authority.Save());
+      for (const config::KitCluster& one : authority.record().clusters) {
+        if (!keepers_.contains(one.name)) added.insert(one.name);
+      }
+    }
+    for (const std::string& name : added) {
+      context_.messages.Warn(
+          fmt::format("cluster {} was just added to the old kit, and keeps its keys. Keep that kit "
+                      "for it, and repeat this command",
+                      name));
     }
     return absl::OkStatus();
   }

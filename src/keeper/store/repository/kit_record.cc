@@ -18,6 +18,7 @@ namespace {
 // "record-<id of the kit's key>-<generation, 10 digits>-<random>.json"
 constexpr std::string_view kKitRecordPrefix = "record-";
 constexpr size_t kKitIdDigits = 16;
+constexpr int kKitRecordWritesMax = 8;
 
 std::string KitRecordPrefix(const vault::VerifyingKey& kit) {
   return fmt::format("{}{}-", kKitRecordPrefix, kit.Id());
@@ -40,7 +41,14 @@ std::vector<config::StoreLocation> ReadLocations(ledger::Fields& in, std::string
 }
 
 // What one has added stays. Of the rest, `newer` says what holds.
-KitRecord JoinedRecord(KitRecord newer, const KitRecord& older) {
+KitRecord JoinedRecord(KitRecord newer, KitRecord older) {
+  // Of two decisions that crossed, one that keeps an identity yields to one that replaces it.
+  if (older.replaced_recipients.contains(newer.recipient) &&
+      !newer.replaced_recipients.contains(older.recipient) &&
+      !older.replaced_recipients.contains(older.recipient)) {
+    std::swap(newer, older);
+  }
+  newer.generation = std::max(newer.generation, older.generation);
   newer.signers.insert(older.signers.begin(), older.signers.end());
   newer.revoked.insert(older.revoked.begin(), older.revoked.end());
   newer.lists.insert(older.lists.begin(), older.lists.end());
@@ -55,11 +63,19 @@ KitRecord JoinedRecord(KitRecord newer, const KitRecord& older) {
   return newer;
 }
 
-// Those of the highest generation of which the store has any that the kit has signed.
+KitRecord DecisionsOf(KitRecord record, const std::string& cluster) {
+  record.generation = record.decided = 0;
+  std::erase_if(record.clusters, [&](const auto& one) { return one.name != cluster; });
+  return record;
+}
+
+// Those of the two highest generations of which the store has any that the kit has signed. One may
+// have landed in the lower one while the higher one was on its way.
 void AddNewestRecords(KitFolders& folders, const std::string& store, const vault::VerifyingKey& kit,
                       std::map<std::string, KitRecord>* records) {
   std::vector<std::string> names = folders.Names(KitRecordPrefix(kit), store);
-  for (bool found = false; !found && !names.empty();) {
+  for (int generations = 0; generations < 2 && !names.empty();) {
+    bool found = false;
     const std::string generation = names.back().substr(0, names.back().rfind('-') + 1);
     std::vector<std::string> newest;
     for (; !names.empty() && names.back().starts_with(generation); names.pop_back())
@@ -70,6 +86,7 @@ void AddNewestRecords(KitFolders& folders, const std::string& store, const vault
       records->try_emplace(file.name, *std::move(record));
       found = true;
     }
+    generations += found ? 1 : 0;
     // An older record would pass for the newest.
     if (folders.Names(KitRecordPrefix(kit), store).empty()) return;
   }
@@ -94,6 +111,7 @@ absl::StatusOr<KitRecord> DecodeKitRecord(std::string_view line) {
     const uint64_t generation = in.Count("generation");
     if (generation >= UINT32_MAX) in.Fault("`generation` is too high");
     record.generation = static_cast<uint32_t>(generation);
+    record.decided = static_cast<uint32_t>(std::min(in.Count("decided", false), generation));
     in.Objects("signers", [&](ledger::Fields& one) {
       record.signers[one.Text("key")] = {one.Text("host"), one.Text("recipient"),
                                          one.Flag("as_found")};
@@ -143,6 +161,7 @@ nlohmann::json KitRecordJson(const KitRecord& record) {
   if (record.moving_from.has_value()) moving_from.push_back(*record.moving_from);
   if (record.successor.has_value()) successor.push_back(*record.successor);
   return {{"generation", record.generation},
+          {"decided", record.decided},
           {"signers", signers},
           {"revoked", record.revoked},
           {"revoking", record.revoking},
@@ -165,8 +184,10 @@ absl::StatusOr<std::optional<KitRecord>> ReadKitRecord(KitFolders& folders,
   for (const OpenedStore& store : folders.stores())
     AddNewestRecords(folders, std::string(store.name), kit, &records);
   RETURN_IF_ERROR(Readable(folders.stores()).status());
+  std::multimap<uint32_t, KitRecord> by_decision;
+  for (auto& [name, record] : records) by_decision.emplace(record.decided, record);
   std::optional<KitRecord> joined;
-  for (auto& [name, record] : records)
+  for (auto& [decided, record] : by_decision)
     joined = JoinedRecord(std::move(record), joined.value_or(KitRecord()));
   return joined;
 }
@@ -184,44 +205,52 @@ std::vector<vault::VerifyingKey> KitsNamedIn(KitFolders& folders) {
 
 std::optional<KitRecord> Rebased(const KitRecord& changed, const KitRecord& read,
                                  const KitRecord& stored, const std::string& cluster) {
-  const auto decisions = [&](KitRecord record) {
-    record.generation = 0;
-    std::erase_if(record.clusters, [&](const auto& one) { return one.name != cluster; });
-    return record;
-  };
-  const bool only_tells = changed != read && decisions(changed) == decisions(read);
-  if (!only_tells && decisions(stored) != decisions(read)) return std::nullopt;
+  const KitRecord before = DecisionsOf(read, cluster), own = DecisionsOf(changed, cluster),
+                  others = DecisionsOf(stored, cluster);
+  const bool only_tells = changed != read && own == before;
+  if (!only_tells && others != before && others != own) return std::nullopt;
   KitRecord result = only_tells ? stored : changed;
   result.generation = stored.generation;
-  result.clusters = stored.clusters;
+  if (!only_tells) result.decided = stored.generation + 1;
+  for (const config::KitCluster& one : stored.clusters) {
+    if (one.name != cluster) result.SetStoresOf(one.name, one.stores);
+  }
   for (const config::KitCluster& one : changed.clusters) {
     if (one.stores != read.StoresOf(one.name)) result.SetStoresOf(one.name, one.stores);
   }
   return result;
 }
 
+// A store has no compare-and-swap. So each write is read back: of two that cross, the later one
+// sees the other.
 absl::Status WriteKitRecord(KitFolders& folders, const vault::SigningKey& kit,
                             const KitRecord& read, KitRecord* record) {
-  // A record that lands below a later one is read by nobody.
-  KitFolders now(folders.backups(), folders.stores());
-  ASSIGN_OR_RETURN(const std::optional<KitRecord> stored, ReadKitRecord(now, kit.verifying_key()));
-  if (stored.has_value() && stored->generation > record->generation) {
-    const std::string& cluster = folders.backups().cluster().name;
-    std::optional<KitRecord> rebased = Rebased(*record, read, *stored, cluster);
-    if (!rebased.has_value()) {
-      return absl::AbortedError(fmt::format(
-          "another command has just changed the keys or stores of {}: run this one again",
-          cluster));
+  const std::string& cluster = folders.backups().cluster().name;
+  const KitRecord changed = JoinedRecord(*record, read);
+  KitRecord known = read;
+  for (int writes = 0; writes <= kKitRecordWritesMax; ++writes) {
+    KitFolders now(folders.backups(), folders.stores());
+    ASSIGN_OR_RETURN(const auto found, ReadKitRecord(now, kit.verifying_key()));
+    // A store may have none yet, or may not be listed.
+    const KitRecord stored =
+        found.has_value() && found->generation >= known.generation ? *found : known;
+    std::optional<KitRecord> next = Rebased(changed, read, stored, cluster);
+    if (!next.has_value()) break;
+    if (writes > 0 && stored.generation == known.generation && next->clusters == stored.clusters &&
+        DecisionsOf(*next, cluster) == DecisionsOf(stored, cluster)) {
+      *record = stored;
+      return absl::OkStatus();
     }
-    *record = *std::move(rebased);
+    known = *std::move(next);
+    ++known.generation;
+    nlohmann::json fields = KitRecordJson(known);
+    fields["at"] = base::Rfc3339(folders.backups().env().clock.Wall());
+    const std::string stem =
+        fmt::format("{}{:010}", KitRecordPrefix(kit.verifying_key()), known.generation);
+    RETURN_IF_ERROR(folders.Write(stem, std::move(fields), kit).status());
   }
-  *record = JoinedRecord(*record, stored.value_or(KitRecord()));
-  ++record->generation;
-  nlohmann::json fields = KitRecordJson(*record);
-  fields["at"] = base::Rfc3339(folders.backups().env().clock.Wall());
-  const std::string stem =
-      fmt::format("{}{:010}", KitRecordPrefix(kit.verifying_key()), record->generation);
-  return folders.Write(stem, std::move(fields), kit).status();
+  return absl::AbortedError(fmt::format(
+      "another command has just changed the keys or stores of {}: run this one again", cluster));
 }
 
 }  // namespace repository

@@ -28,6 +28,8 @@ struct KitRecord {
   };
 
   uint32_t generation = 0;
+  // The last generation that changed more than where other clusters are.
+  uint32_t decided = 0;
   std::map<std::string, Endorsement> signers;  // by their public lines
   // Only those signatures of them count that the kit has listed (signature_lists.h).
   std::set<std::string> revoked;
@@ -58,20 +60,22 @@ struct KitRecord {
 absl::StatusOr<KitRecord> DecodeKitRecord(std::string_view line);
 nlohmann::json KitRecordJson(const KitRecord& record);
 
-// The newest of each store, joined; nothing if no store has one. Unavailable if no store answers.
+// The two newest generations of each store, joined; nothing if no store has one. Unavailable if no
+// store answers.
 absl::StatusOr<std::optional<KitRecord>> ReadKitRecord(KitFolders& folders,
                                                        const vault::VerifyingKey& kit);
 // The keys that claim to be a kit of this cluster. Nothing vouches for them.
 std::vector<vault::VerifyingKey> KitsNamedIn(KitFolders& folders);
 
-// Pure. `changed` as if it had been made from `stored` and not from `read`. Nothing if those two
-// commands conflict. They do not if one has only told `cluster` where other clusters are.
+// Pure. `changed` as if it had been made from `stored` and not from `read`, with the `decided` of
+// the generation after that. Nothing if two commands conflict. They do not if one has only told
+// `cluster` where other clusters are.
 std::optional<KitRecord> Rebased(const KitRecord& changed, const KitRecord& read,
                                  const KitRecord& stored, const std::string& cluster);
 
-// Writes `record`, which was made from `read`, as the next generation. Aborted if a later one
-// conflicts with it. Of two that are written at the same instant, all endorsements and revocations
-// count.
+// Writes `record`, which was made from `read`, and leaves in it what readers find afterwards.
+// Aborted if another command's record conflicts with it; its endorsements and revocations may
+// count all the same.
 absl::Status WriteKitRecord(KitFolders& folders, const vault::SigningKey& kit,
                             const KitRecord& read, KitRecord* record);
 

@@ -34,9 +34,10 @@ TEST(KitRecordTest, ADecisionAndAnotherClustersMoveBothHoldInEitherOrder) {
   const KitRecord read = OfTrade(), moved = WithStore(read, "search", "/b");
   KitRecord decided = WithStore(WithSigner(read, "node1"), "trade", "/c");
   decided.recipient = "new";
-  const KitRecord both = Written(WithStore(decided, "search", "/b"));
-  EXPECT_EQ(Rebased(decided, read, Written(moved), "trade"), both);
+  KitRecord both = Written(WithStore(decided, "search", "/b"));
   EXPECT_EQ(Rebased(moved, read, Written(decided), "trade"), both);
+  both.decided = both.generation + 1;
+  EXPECT_EQ(Rebased(decided, read, Written(moved), "trade"), both);
 }
 
 TEST(KitRecordTest, ACommandThatHasMissedADecisionAboutItsClusterStops) {
