@@ -3,7 +3,9 @@ import base64
 import ctypes
 import hashlib
 import json
+import os
 import shutil
+import struct
 import subprocess
 import time
 from collections.abc import Callable
@@ -104,6 +106,20 @@ def test_a_lease_keeps_its_time_to_live_if_the_member_dies_before_the_segment_cl
     r.keeper.archived(revision)
     restored = r.on(r.keeper.restore("latest", "restored")[0]).client()
     assert restored.call("/v3/lease/timetolive", {"ID": str(lease)})["grantedTTL"] == "10"
+
+
+def test_a_restore_counts_the_keys_whose_time_to_live_the_archive_lacks(new_rig: NewRig) -> None:
+    r = new_rig("engram")
+    r.keeper.start().archived(r.client.put("before", "v"))
+    r.keeper.stop()
+    lease = r.client.grant(1000)
+    revision = r.client.put("/lock", "held", lease)
+    r.client.call("/v3/lease/revoke", {"ID": str(lease)})
+    (r.folder / "clock").write_bytes(struct.pack("=q", 90 * 10**9))
+    r.keeper.env = {**os.environ, "LD_PRELOAD": rig.SHIFTED_CLOCK, "ENGRAM_CLOCK_FILE": str(r.folder / "clock")}
+    r.keeper.start().archived(revision + 1)
+    said = [r.keeper.ok("restore", "--to", str(to), "--data-dir", str(r.folder / f"at{to}")).out for to in (revision, revision + 1)]
+    assert "TTL is not in the backups: 1." in said[0] and "TTL" not in said[1], said
 
 
 def test_each_of_many_leases_that_are_looked_up_together_has_its_own_time_to_live(new_rig: NewRig) -> None:

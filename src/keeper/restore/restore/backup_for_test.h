@@ -98,7 +98,9 @@ class StoredBackupTest : public testing::Test {
                                   .timeline_revision = kTimeline.number,
                                   .writer = 1,
                                   .first_revision = first});
+    std::vector<events::LeaseGrant> grants;
     for (int64_t r = first; r < first + 10; ++r) {
+      if (r % 3 == 0) grants.push_back({.id = 4000 + r, .ttl_seconds = 77});
       std::string put, deleted;
       mvcc::AppendKeyValue({.key = fmt::format("new/{}", r),
                             .create_revision = r,
@@ -121,7 +123,7 @@ class StoredBackupTest : public testing::Test {
     segment.events = 20;
     segment.first_seen = {base::Duration(first), base::Duration(first + 1)};
     segment.last_seen = {base::Duration(first + 9), base::Duration(first + 10)};
-    return Put(segment, writer.Finish({{4000 + first + (3 - first % 3) % 3, 77}}));
+    return Put(segment, writer.Finish(grants));
   }
 
   // Puts the three segments into one container, in whose stores they are no longer for themselves.

@@ -26,6 +26,7 @@
 #include "mvcc/key_value.h"
 #include "restore/joins.h"
 #include "restore/states.h"
+#include "snapshot/live_records.h"
 #include "snapshot/records.h"
 #include "text/format.h"
 
@@ -238,11 +239,13 @@ class Builder {
 
     // Both read every row, side by side. A snapshot that fails its own proof is no mismatch.
     const absl::Status same = check_ == Check::kDigest ? CheckState(*result) : absl::OkStatus();
+    const absl::Status noted = NoteGuessedLeases(*result);
     result = nullptr;
     const absl::Status hashed = proven.get();
     mismatch_ = mismatch_ && hashed.ok();
     RETURN_IF_ERROR(hashed);
     RETURN_IF_ERROR(same);
+    RETURN_IF_ERROR(noted);
     built_.proof_time = clock_.Monotonic() - replayed;
     built_.bounds = replay->bounds();
     built_.replay = replay->stats();
@@ -319,15 +322,33 @@ class Builder {
     }
     for (const events::LeaseGrant& lease : facts.leases) {
       if (lease.revision > last) continue;
-      if (lease.revision > before) RETURN_IF_ERROR(replay.GrantLease(lease.id, lease.ttl_seconds));
-      const int64_t ttl =
-          lease.ttl_seconds > 0 ? lease.ttl_seconds : materials_.lease_ttl_default_seconds;
-      ttl_of_[lease.id] = ttl;
+      if (lease.revision > before) {
+        RETURN_IF_ERROR(replay.GrantLease(lease.id, lease.ttl_seconds));
+        guessed_leases_.erase(lease.id);
+      }
+      ttl_of_[lease.id] = lease.ttl_seconds;
     }
     for (const int64_t id : leases) {
-      const auto known = ttl_of_.find(id);
-      RETURN_IF_ERROR(replay.EnsureLease(
-          id, known == ttl_of_.end() ? materials_.lease_ttl_default_seconds : known->second));
+      const int64_t ttl = ttl_of_[id];
+      const uint64_t added = replay.stats().leases_added;
+      RETURN_IF_ERROR(replay.EnsureLease(id, ttl > 0 ? ttl : materials_.lease_ttl_default_seconds));
+      if (ttl <= 0 && replay.stats().leases_added > added) guessed_leases_.insert(id);
+    }
+    return absl::OkStatus();
+  }
+
+  // The digest does not cover TTLs.
+  absl::Status NoteGuessedLeases(const bolt::ReadTx& db) {
+    if (guessed_leases_.empty()) return absl::OkStatus();
+    uint64_t keys = 0;
+    RETURN_IF_ERROR(snapshot::ForEachLiveKey(
+        db, materials_.revision,
+        [&](const mvcc::KeyValue& kv) { keys += guessed_leases_.count(kv.lease); }));
+    if (keys > 0) {
+      built_.notes.push_back(
+          fmt::format("keys whose lease's TTL is not in the backups: {}. They expire after {} s "
+                      "unless it is renewed; `lease_ttl_default` sets that",
+                      keys, materials_.lease_ttl_default_seconds));
     }
     return absl::OkStatus();
   }
@@ -342,7 +363,8 @@ class Builder {
   uint64_t recorded_;  // the digest of the revision wanted; 0: none is known yet
   bool mismatch_ = false;
   uint64_t total_bytes_ = 0;
-  std::unordered_map<int64_t, int64_t> ttl_of_;
+  std::unordered_map<int64_t, int64_t> ttl_of_;  // 0: unknown
+  std::unordered_set<int64_t> guessed_leases_;
   const catalog::Object* unreadable_ = nullptr;
   BuiltDb built_;
 };

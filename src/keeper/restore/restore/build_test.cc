@@ -202,6 +202,7 @@ TEST_F(BuildDbTest, GrantsTheLeasesInUseWithTheirArchivedOrTheDefaultTtl) {
   EXPECT_EQ(BuiltValue("lease", KeyOfLease(901)), snapshot::LeaseRecord(901, 1));
   EXPECT_EQ(BuiltValue("lease", KeyOfLease(902)), snapshot::LeaseRecord(902, 33));
   EXPECT_EQ(BuiltValue("lease", KeyOfLease(903)), snapshot::LeaseRecord(903, 33));
+  EXPECT_THAT(built.notes, ElementsAre(HasSubstr("backups: 1. They expire after 33 s")));
 }
 
 TEST_F(BuildDbTest, FailsIfALeaseCannotBeGranted) {
