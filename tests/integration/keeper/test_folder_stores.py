@@ -59,13 +59,15 @@ def test_another_subvolume_of_the_members_btrfs_is_no_protection(shell):
     needs_btrfs()
     pod = json.dumps({"kind": "Pod", "spec": {"containers": [{"command": ["etcd", "--data-dir=/mounted/member"]}]}})
     output = shell(f"""for disk in mounted real; do
-                         mount -t tmpfs none $disk; truncate -s 256M $disk/image; mkfs.btrfs -q $disk/image; mount -o loop $disk/image $disk
+                         mkdir $disk.below; mount -t tmpfs none $disk.below; image=$disk.below/image
+                         truncate -s 256M $image; mkfs.btrfs -q $image; mount -o loop $image $disk
                        done
-                       btrfs subvolume create mounted/member; btrfs subvolume create mounted/etcd; mkdir mounted/member/member real/member
+                       btrfs subvolume create mounted/member; btrfs subvolume create mounted/etcd
+                       for data in mounted/member real; do mkdir -p $data/member/snap $data/member/wal; touch $data/member/snap/db; done
                        echo '{pod}' > etc/kubernetes/manifests/etcd.yaml
                        init --store $PWD/mounted/etcd; keeper backup; echo SAME; keeper status
                        sed -i 's,/mounted/member,/real,' etc/kubernetes/manifests/etcd.yaml; echo OTHER; keeper status""")
-    assert ["is on the member's disk" in part for part in re.split("SAME|OTHER", output)[1:]] == [True, False]
+    assert [re.findall("(is|may be) on the member's disk", part) for part in re.split("SAME|OTHER", output)[1:]] == [["is"], []]
 
 
 def test_a_pod_that_mounts_only_the_store_takes_no_empty_mount_point_for_it(shell):

@@ -3,6 +3,7 @@
 #include <fmt/format.h>
 #include <sys/sysmacros.h>
 
+#include <algorithm>
 #include <filesystem>
 #include <fstream>
 #include <string_view>
@@ -41,6 +42,11 @@ void AddDisksOfMount(base::Files& files, const std::string& path, Disks* disks) 
   for (const std::string& option : mount->options) {
     if (option.starts_with(kUpperDir)) AddDisksOf(files, option.substr(kUpperDir.size()), disks);
   }
+  // Any other may show a folder of this host.
+  constexpr std::string_view kRemoteFuse[] = {"fuse.ceph-fuse", "fuse.glusterfs", "fuse.s3fs",
+                                              "fuse.sshfs"};
+  if (mount->type.starts_with("fuse") && std::ranges::count(kRemoteFuse, mount->type) == 0)
+    disks->complete = false;
   if (mount->type == "zfs")
     disks->names.insert("ZFS pool " + mount->source.substr(0, mount->source.find('/')));
   if (mount->type != "btrfs") return;

@@ -39,7 +39,7 @@ absl::StatusOr<capture::HistoryMark> AskCluster(repository::Environment env,
   return absl::AbortedError("the endpoints lag or are cut off, while " + url + " has a quorum");
 }
 
-StoreSummary SummarizeStores(const repository::Repository& stored) {
+StoreSummary SummarizeStores(const repository::Repository& stored, Asker asker) {
   std::vector<std::string> unopened;
   for (const repository::OpenedStore& store : stored.stores()) {
     if (store.store == nullptr) unopened.push_back(store.name);
@@ -63,6 +63,8 @@ StoreSummary SummarizeStores(const repository::Repository& stored) {
       !(is_reader && std::ranges::any_of(summary.keepers, &KeeperState::Runs))) {
     summary.member_disk_risk = MemberDiskRisk(stored.env(), stored.config(), stored.cluster());
   }
+  if (!is_reader && asker != Asker::kDaemon && !summary.member_disk_risk.has_value())
+    summary.member_disk_risk = MemberDiskDoubtOf(summary.keepers, summary.own_writer);
   return summary;
 }
 

@@ -13,7 +13,9 @@
 namespace agent {
 
 // The stores' part, which is costly to read, so that the daemon keeps it for a while.
-StoreSummary SummarizeStores(const repository::Repository& stored);
+// Others also learn what the daemon on their host has found, which may see less from its pod.
+enum class Asker { kDaemon, kOther };
+StoreSummary SummarizeStores(const repository::Repository& stored, Asker asker = Asker::kOther);
 
 // The cluster's part. `expected` is as for capture::Cluster::Expect. `*opened` is opened where it
 // is null.

@@ -56,7 +56,9 @@ bool HasUnusedWal(base::Files& files, const std::string& data_dir) {
 
 std::string DataDirOfMember(const config::Cluster& cluster) {
   if (!cluster.member_data_dir.empty()) return cluster.member_data_dir;
-  if (std::string dir = bundle::MemberDataDir(cluster.bundle.paths); !dir.empty()) return dir;
+  if (std::string dir = bundle::MemberDataDir(cluster.bundle.paths, cluster.endpoints);
+      !dir.empty())
+    return dir;
   const std::string certificates = base::DirName(cluster.tls.ca_file);
   const auto above = [&](std::string_view folder) -> std::optional<std::string> {
     if (!certificates.ends_with(folder)) return std::nullopt;
@@ -65,7 +67,7 @@ std::string DataDirOfMember(const config::Cluster& cluster) {
   if (const auto k3s = above("/server/tls/etcd")) return *k3s + "/server/db/etcd";  // and RKE2
   if (const auto kubespray = above("/etc/ssl/etcd/ssl")) return *kubespray + "/var/lib/etcd";
   if (const auto kubeadm = above("/etc/kubernetes/pki/etcd"))
-    return bundle::MemberDataDir({*kubeadm + "/etc/kubernetes"});
+    return bundle::MemberDataDir({*kubeadm + "/etc/kubernetes"}, cluster.endpoints);
   return "";
 }
 

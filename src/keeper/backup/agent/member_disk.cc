@@ -14,10 +14,19 @@
 namespace agent {
 namespace {
 
-// Empty unless `data_dir` holds a member's data, or only its owner may look inside.
+// No names unless `data_dir` holds a member's data, or only its owner may look inside.
 Disks DisksOfMember(base::Files& files, const std::string& data_dir) {
   const std::string member = base::JoinPath(data_dir, "member");
-  return DisksOf(files, absl::IsPermissionDenied(files.Stat(member).status()) ? data_dir : member);
+  if (absl::IsPermissionDenied(files.Stat(member).status())) return DisksOf(files, data_dir);
+  Disks disks = DisksOf(files, member);
+  if (disks.names.empty()) return disks;
+  // Each may be a link or a mount, and `--wal-dir` leaves no trace here.
+  for (const char* part : {"snap/db", "wal"}) {
+    Disks of_part = DisksOf(files, base::JoinPath(member, part));
+    disks.names.merge(of_part.names);
+    disks.complete = disks.complete && of_part.complete;
+  }
+  return disks;
 }
 
 enum class Overlap { kNone, kUnknown, kShared };
@@ -63,11 +72,13 @@ std::optional<catalog::Risk> MemberDiskRisk(repository::Environment env,
                              "add a store on another disk or in a bucket, and run",
                              {catalog::Remedy::kCopy}};
       }
-      return catalog::Risk{catalog::RiskKind::kMemberDiskUnknown,
-                           "every store may be on the member's disk, since the keeper does not see "
-                           "which disk holds a loop device or an overlay",
-                           "add a store on a share or in a bucket, and run",
-                           {catalog::Remedy::kCopy}};
+      return catalog::Risk{
+          catalog::RiskKind::kMemberDiskUnknown,
+          "every store may be on the member's disk, since the keeper does not see which disk holds "
+          "the member's WAL, or a link, loop device, overlay or FUSE mount",
+          "set `member_data_dir: none` if you know that one is apart; or add a store on NFS or in "
+          "a bucket, and run",
+          {catalog::Remedy::kCopy}};
     }
   }
   if (cluster.endpoints.empty()) return std::nullopt;  // that is a risk of its own
@@ -76,8 +87,8 @@ std::optional<catalog::Risk> MemberDiskRisk(repository::Environment env,
       fmt::format("every store may be on the member's disk, since the keeper {}",
                   data_dir.empty() ? "does not know its data directory"
                                    : "does not see that the member uses " + data_dir),
-      "set `member_data_dir` to the data directory (`none` if the stores are on no member's "
-      "machine), mount that in the keeper's pod if it has one, restart the daemon, and run",
+      "set `member_data_dir` to the data directory (`none` if you know that a store is apart), "
+      "mount that in the keeper's pod if it has one, restart the daemon, and run",
       {catalog::Remedy::kCheck}};
 }
 
@@ -90,6 +101,18 @@ std::optional<catalog::Risk> MemberDiskRiskOf(const std::vector<KeeperState>& ke
     }
   }
   return std::nullopt;
+}
+
+std::optional<catalog::Risk> MemberDiskDoubtOf(const std::vector<KeeperState>& keepers,
+                                               const std::string& writer) {
+  const auto own = std::ranges::find(keepers, writer, &KeeperState::writer);
+  if (own == keepers.end() || !own->Runs() || !MemberDiskRiskOf({*own})) return std::nullopt;
+  return catalog::Risk{
+      catalog::RiskKind::kMemberDiskUnknown,
+      "this host's daemon does not see that a store is apart from the member's disk",
+      "mount the member's data directory in the keeper's pod if it has one, restart the daemon, "
+      "and run",
+      {catalog::Remedy::kStatus}};
 }
 
 }  // namespace agent

@@ -2,6 +2,7 @@
 #pragma once
 
 #include <optional>
+#include <string>
 #include <vector>
 
 #include "agent/keepers.h"
@@ -19,5 +20,9 @@ std::optional<catalog::Risk> MemberDiskRisk(repository::Environment env,
 
 // The same by the keepers' last verdicts, for a command that has none of their configurations.
 std::optional<catalog::Risk> MemberDiskRiskOf(const std::vector<KeeperState>& keepers);
+
+// For a command that has found no risk, if the daemon of the same keeper says that there is one.
+std::optional<catalog::Risk> MemberDiskDoubtOf(const std::vector<KeeperState>& keepers,
+                                               const std::string& writer);
 
 }  // namespace agent

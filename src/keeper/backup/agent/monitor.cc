@@ -178,7 +178,7 @@ absl::StatusOr<StoreSummary> Monitor::ReadStores() {
       context_.backups.Read({.mark_missing = true, .cancelled = &context_.scheduler.stopping()}));
   const ledger::Catalog& known = stored.catalog();
   tracker_.Observe(known.inventory);
-  StoreSummary summary = SummarizeStores(stored);
+  StoreSummary summary = SummarizeStores(stored, Asker::kDaemon);
   NoteTested(summary);
   if (timeline != nullptr) {
     sharing_.OnStoresRead(stored, *timeline);

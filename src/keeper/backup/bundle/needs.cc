@@ -9,6 +9,7 @@
 
 #include "base/split.h"
 #include "base/status.h"
+#include "base/urls.h"
 #include "bundle/take.h"
 #include "bundle/unit.h"
 
@@ -68,6 +69,16 @@ std::vector<std::string> ThoseWithContent(const std::string& root,
   return found;
 }
 
+// By port, since a host has many names. It may also run the member of another cluster, as for
+// events.
+bool MayServe(const StaticPod& member, const std::vector<std::string>& endpoints) {
+  const auto urls = base::ParseUrlList(member.Flag("listen-client-urls"));
+  return !urls.ok() || std::ranges::any_of(endpoints, [&](const std::string& endpoint) {
+    const auto url = base::ParseUrl(endpoint);
+    return !url.ok() || std::ranges::count(*urls, url->port, &base::Url::port) > 0;
+  });
+}
+
 }  // namespace
 
 std::vector<StaticPod> ProgramsOf(const Contents& contents, const std::string& root) {
@@ -123,7 +134,9 @@ absl::StatusOr<std::vector<std::string>> PathsToBundle(const std::vector<std::st
   return WithNeededFiles(configured);
 }
 
-std::string MemberDataDir(const std::vector<std::string>& paths) {
+std::string MemberDataDir(const std::vector<std::string>& paths,
+                          const std::vector<std::string>& endpoints) {
+  std::set<std::string> dirs;
   for (const std::string& path : paths) {
     for (const std::string& file : {path, path + "/manifests", path + "/engram.env"}) {
       const bool of_unit = file.ends_with(kUnitSettings);
@@ -136,11 +149,12 @@ std::string MemberDataDir(const std::vector<std::string>& paths) {
       if (!contents.ok()) continue;
       for (const StaticPod& program : ProgramsOf(*contents, root)) {
         const std::string dir = program.Flag("data-dir");
-        if (program.IsEtcd() && dir.starts_with('/')) return root + program.HostPath(dir);
+        if (program.IsEtcd() && MayServe(program, endpoints))
+          dirs.insert(dir.starts_with('/') ? root + program.HostPath(dir) : "");
       }
     }
   }
-  return "";
+  return dirs.size() == 1 ? *dirs.begin() : "";
 }
 
 absl::StatusOr<MemberHost> FindMemberHost(const std::string& root) {

@@ -32,9 +32,11 @@ absl::StatusOr<std::vector<std::string>> WithNeededFiles(std::vector<std::string
 // them, they are to rebuild the whole host: WithNeededFiles(). Others may omit keys on purpose.
 absl::StatusOr<std::vector<std::string>> PathsToBundle(const std::vector<std::string>& configured);
 
-// Of the member whose static pod or unit's settings are among these paths of this machine. Empty:
-// there is none, or they cannot be read.
-std::string MemberDataDir(const std::vector<std::string>& paths);
+// Of the member whose static pod or unit's settings are among these paths of this machine. Only one
+// that may serve one of `endpoints` counts. Empty: there is none or several, or they cannot be
+// read.
+std::string MemberDataDir(const std::vector<std::string>& paths,
+                          const std::vector<std::string>& endpoints);
 
 struct MemberHost {
   std::string peer_urls;           // of its member, as the flag has them; empty: it has none
