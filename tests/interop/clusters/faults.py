@@ -94,4 +94,10 @@ class Faults:
         wait_for("the addition", lambda: change("/v3/cluster/member/add", {"peerURLs": [node.peer_url]}, len(nodes)))
         wait_for("every member to know it", lambda: all(members(other) for other in nodes if other is not node))
         node.state = "existing"
-        node.start(wait=False).await_ready()
+        node.start(wait=False)
+        if is_etcd(node):
+            # After a snapshot etcd counts itself as behind until it applies an entry, and refuses even to publish itself. The traffic may have ended.
+            wait_for(f"{node.name} to start", lambda: node.says("ready to serve client requests") or node.says("too many requests") or node.died())
+            if node.says("too many requests"):
+                wait_for("an entry", lambda: attempt(via, "/v3/cluster/member/update", {"ID": via.id, "peerURLs": [via.peer_url]}))
+        node.await_ready()
