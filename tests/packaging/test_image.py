@@ -154,6 +154,7 @@ def test_three_members_move_from_etcd_3_6_one_at_a_time_and_back_to_3_7(image, t
 def test_the_keepers_pod_backs_up_and_drills_the_single_members_pod(image, server_image, kubeadm, new_machine):
     node = new_machine()
     run_kubeadm(kubeadm, node)
+    node.write(MANIFEST, node.localise(shipped("static-pod/engram.yaml")))  # the keeper finds its member there, by the port
     member = Pod(node, shipped("static-pod/engram.yaml"), server_image).wait_for_probes()
     etcdctl(member, "put", "key", "value")
 
