@@ -115,7 +115,7 @@ TEST(Client, RenewsItsTokenOnceForAllCalls) {
   });
   server.Handle(kPut.name, [](const auto&, const FakeServer::Metadata& metadata) {
     const auto token = metadata.find("token");
-    if (token == metadata.end() || token->second == "token-1") {
+    if (token == metadata.end() || token->second != "token-2") {
       return Fails(grpc::StatusCode::UNAUTHENTICATED, "etcdserver: invalid auth token");
     }
     return Answers(pb::PutResponse());
