@@ -108,13 +108,19 @@ def test_a_lease_keeps_its_time_to_live_if_the_member_dies_before_the_segment_cl
     assert restored.call("/v3/lease/timetolive", {"ID": str(lease)})["grantedTTL"] == "10"
 
 
-def test_a_restore_counts_the_keys_whose_time_to_live_the_archive_lacks(new_rig: NewRig) -> None:
-    r = new_rig("engram")
+def end_a_lease_while_the_keeper_is_down(r: rig.Rig, ttl: int) -> tuple[int, int]:
+    """The lease, and the revision at which it holds a key."""
     r.keeper.start().archived(r.client.put("before", "v"))
     r.keeper.stop()
-    lease = r.client.grant(1000)
+    lease = r.client.grant(ttl)
     revision = r.client.put("/lock", "held", lease)
     r.client.call("/v3/lease/revoke", {"ID": str(lease)})
+    return lease, revision
+
+
+def test_a_restore_counts_the_keys_whose_time_to_live_the_archive_lacks(new_rig: NewRig) -> None:
+    r = new_rig("engram")
+    _, revision = end_a_lease_while_the_keeper_is_down(r, 1000)
     (r.folder / "clock").write_bytes(struct.pack("=q", 90 * 10**9))
     r.keeper.env = {**os.environ, "LD_PRELOAD": rig.SHIFTED_CLOCK, "ENGRAM_CLOCK_FILE": str(r.folder / "clock")}
     r.keeper.start().archived(revision + 1)
@@ -136,11 +142,7 @@ def test_each_of_many_leases_that_are_looked_up_together_has_its_own_time_to_liv
 def test_a_lease_that_ended_while_the_keeper_was_down_does_not_come_back_for_an_hour(new_rig: NewRig) -> None:
     began = time.time()
     r = new_rig("engram")
-    r.keeper.start().archived(r.client.put("before", "v"))
-    r.keeper.stop()
-    lease = r.client.grant(10)
-    revision = r.client.put("/lock", "held", lease)
-    r.client.call("/v3/lease/revoke", {"ID": str(lease)})
+    lease, revision = end_a_lease_while_the_keeper_is_down(r, 10)
     r.keeper.start().archived(revision + 1)
     restored = r.on(r.keeper.restore(revision, "restored")[0]).client()
     assert int(restored.call("/v3/lease/timetolive", {"ID": str(lease)}).get("grantedTTL", 0)) <= time.time() - began + 2
